@@ -37,7 +37,7 @@ func attribute(c Cell, r *Result, env *Env, l Limits) (Bottleneck, string) {
 		}
 	}
 	if own := e.own(); own != nil {
-		return BottleneckUnknown, fmt.Sprintf("%s of CPU used, no probed limit reached", percent(*own))
+		return BottleneckUnknown, fmt.Sprintf("%s of CPU used, no probed limit reached", FormatPercent(*own))
 	}
 	if len(r.Hosts) > 0 {
 		return BottleneckUnknown, "no host's CPU and no probed limit reached"
@@ -63,7 +63,7 @@ const (
 func (e *evidence) generator() (Bottleneck, string) {
 	res := e.Resources
 	if used := share(res.GenCPUS, res.GenCores*e.spanS()); used != nil && *used > gateGenCPU {
-		return BottleneckGenerator, fmt.Sprintf("generator used %s of its CPU", percent(*used))
+		return BottleneckGenerator, fmt.Sprintf("generator used %s of its CPU", FormatPercent(*used))
 	}
 	if e.cell.Driver == factor.Null {
 		return BottleneckGenerator, "nothing but the harness runs"
@@ -81,14 +81,14 @@ func (e *evidence) generator() (Bottleneck, string) {
 func (e *evidence) link() (Bottleneck, string) {
 	rate := float64(e.cell.Bytes(FactorLinkRate))
 	if used := e.Throughput.LogBytesPerS; rate > 0 && used >= limitReached*rate {
-		return BottleneckNetwork, fmt.Sprintf("%s of the link between replicas", percent(min(1, used/rate)))
+		return BottleneckNetwork, fmt.Sprintf("%s of the link between replicas", FormatPercent(min(1, used/rate)))
 	}
 	return "", ""
 }
 
 func (e *evidence) probed() (Bottleneck, string) {
 	for _, line := range e.lines.Lines {
-		why := fmt.Sprintf("%s of %s", percent(line.Fraction), line.Label)
+		why := fmt.Sprintf("%s of %s", FormatPercent(line.Fraction), line.Label)
 		switch {
 		case line.Fraction < limitReached || line.Unreliable:
 		case line.Axis == AxisFlushes, strings.HasPrefix(line.Name, "group."), strings.HasPrefix(line.Name, "sync."):
@@ -110,7 +110,7 @@ func (e *evidence) hosts() (Bottleneck, string) {
 			if h.Role != role || used == nil || *used < limitReached {
 				continue
 			}
-			why := fmt.Sprintf("%s of the CPU of %s", percent(min(1, *used)), h.Name)
+			why := fmt.Sprintf("%s of the CPU of %s", FormatPercent(min(1, *used)), h.Name)
 			if role == RoleLoad {
 				return BottleneckGenerator, why
 			}
@@ -143,7 +143,7 @@ func (e *evidence) cpu() (Bottleneck, string) {
 		return "", ""
 	}
 	if *own >= limitReached {
-		why := fmt.Sprintf("%s of the host's CPU", percent(min(1, *own)))
+		why := fmt.Sprintf("%s of the host's CPU", FormatPercent(min(1, *own)))
 		switch {
 		case !e.cell.Networked():
 			return BottleneckEngineCPU, why
@@ -157,7 +157,7 @@ func (e *evidence) cpu() (Bottleneck, string) {
 	host := share(res.HostCPUS, e.capacity)
 	foreign := share(res.ForeignCPUS, e.capacity)
 	if host != nil && *host >= limitReached && foreign != nil && *foreign > gateForeign {
-		return BottleneckOthers, fmt.Sprintf("other processes used %s of the host's CPU, this run %s", percent(*foreign), percent(*own))
+		return BottleneckOthers, fmt.Sprintf("other processes used %s of the host's CPU, this run %s", FormatPercent(*foreign), FormatPercent(*own))
 	}
 	return "", ""
 }
@@ -193,7 +193,7 @@ func (e *evidence) roundTrip() (Bottleneck, string) {
 
 func (e *evidence) replica() (Bottleneck, string) {
 	if part, ok := atReplicas(e.cell, e.Result); ok && part >= replicaShare {
-		return BottleneckReplica, fmt.Sprintf("%s of the way to an ack is to a replica, and its append and sync", percent(part))
+		return BottleneckReplica, fmt.Sprintf("%s of the way to an ack is to a replica, and its append and sync", FormatPercent(part))
 	}
 	return "", ""
 }

@@ -1,6 +1,7 @@
 package results
 
 import (
+	"cmp"
 	"slices"
 
 	"rmq/internal/factor"
@@ -134,18 +135,12 @@ func (c Class) StricterThan(other Class) bool {
 
 // Means returns what an ack of this class means, or "unknown".
 func (c Class) Means() string {
-	if f, ok := classFacts[c]; ok {
-		return f.means
-	}
-	return "unknown"
+	return cmp.Or(classFacts[c].means, "unknown")
 }
 
 // Loses returns in a few words what it takes to lose acknowledged messages.
 func (c Class) Loses() string {
-	if f, ok := classFacts[c]; ok {
-		return f.loses
-	}
-	return "unknown"
+	return cmp.Or(classFacts[c].loses, "unknown")
 }
 
 // Survives reports whether acknowledged messages outlive a killed process, a power cut of one node

@@ -185,7 +185,7 @@ func Compare(a, b *Run, opt CompareOptions) *Comparison {
 			}
 			cc := compareCell(x, y, m, decideAcross(a, b, x, y, m, opt.Band), paired, opt)
 			for _, f := range c.Factors {
-				cc.Levels = append(cc.Levels, level(x.Cell, f))
+				cc.Levels = append(cc.Levels, x.Cell.Level(f))
 			}
 			cc.Name = cmp.Or(where(x.Cell, c.Factors, ""), x.ID)
 			of = append(of, cc)
@@ -505,7 +505,7 @@ func singleDiffering(a, b []Cell) (names []string) {
 		return nil
 	}
 	varies := func(cells []Cell, f string) bool {
-		return slices.ContainsFunc(cells, func(c Cell) bool { return level(c, f) != level(cells[0], f) })
+		return slices.ContainsFunc(cells, func(c Cell) bool { return c.Level(f) != cells[0].Level(f) })
 	}
 	return slices.DeleteFunc(differingLevels(a[0], b[0]), func(f string) bool { return varies(a, f) || varies(b, f) })
 }
@@ -550,7 +550,7 @@ func differences(a, b *Run) []Difference {
 
 	ma, mb := a.Manifest, b.Manifest
 	for _, f := range singleDiffering(ma.Cells, mb.Cells) {
-		add(f, level(ma.Cells[0], f), level(mb.Cells[0], f))
+		add(f, ma.Cells[0].Level(f), mb.Cells[0].Level(f))
 	}
 	add("label", ma.Label, mb.Label)
 	add("version", ma.Version, mb.Version)
@@ -623,17 +623,13 @@ func warnings(a, b *Run) []string {
 	}
 
 	// The probe before and after a run shows whether the machine changed during it.
-	for _, r := range []*Run{a, b} {
+	for i, r := range []*Run{a, b} {
 		moved := map[string]float64{}
 		for _, d := range r.Probe.Drifts() {
 			moved[d.Name] = d.Ratio
 		}
 		if name, ratio := farthest(moved, 1.1); name != "" {
-			side := "A"
-			if r == b {
-				side = "B"
-			}
-			add("The machine changed during %s: ×%.2f in \"%s\".", side, ratio, name)
+			add("The machine changed during %c: ×%.2f in \"%s\".", 'A'+i, ratio, name)
 		}
 	}
 
@@ -664,9 +660,7 @@ func farthest(ratios map[string]float64, least float64) (title string, ratio flo
 		if d > far && !math.IsInf(d, 0) {
 			far = d
 			ratio = ratios[name]
-			if title = LimitTitle(name); title == "" {
-				title = name
-			}
+			title = cmp.Or(LimitTitle(name), name)
 		}
 	}
 	return title, ratio

@@ -210,7 +210,7 @@ func (r *Run) Decisions(s *Summary) []Decision {
 func sideName(c Cell, varying []string, tool string) string {
 	var words []string
 	for _, f := range varying {
-		if l := level(c, f); l != "" {
+		if l := c.Level(f); l != "" {
 			words = append(words, f+"="+l)
 		}
 	}

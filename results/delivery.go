@@ -35,7 +35,7 @@ func backlogGate(l *gateList, c Cell, r *Result) {
 	grown := (acked - got) * r.MeasuredS
 	overtaken := c.Extra[FactorRetain] != "" && r.Verify != nil && r.Verify.Expired > 0
 	value := fmt.Sprintf("consumers got %s of %s", FormatCount(got), FormatRate(acked))
-	g := l.add(nameBacklog, value, "≥ "+percent(takenShare), tolerable(grown-r.Load.BurstBacklog, acked, r.MeasuredS) && !overtaken)
+	g := l.add(nameBacklog, value, "≥ "+FormatPercent(takenShare), tolerable(grown-r.Load.BurstBacklog, acked, r.MeasuredS) && !overtaken)
 	switch {
 	case overtaken:
 		g.Note = fmt.Sprintf("retention removed %s before they were consumed", countOf(r.Verify.Expired, "message"))

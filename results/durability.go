@@ -84,12 +84,9 @@ func nodeSyncsGate(l *gateList, c Cell, r *Result) {
 	need := int64(math.Floor(syncMargin * max(leastFlushes(r), r.syncsOfFasterHalf())))
 	least := counts[len(counts)-1]
 	limit := fmt.Sprintf("≥ %d on %s", need, countOf(int64(len(counts)), "node"))
-	g := l.add(nameNodeSyncs, strings.ReplaceAll(strings.Trim(fmt.Sprint(counts), "[]"), " ", ", "), limit, least >= need)
-	g.Breaks = true
-	if g.Status == GateFailed {
-		g.Note = fmt.Sprintf("a node made %s for %s, and %s (%s) takes at least %d",
-			countOf(least, "sync"), countOf(r.Counts.Acked, "message"), r.Class, r.Class.Means(), need)
-	}
+	note := fmt.Sprintf("a node made %s for %s, and %s (%s) takes at least %d",
+		countOf(least, "sync"), countOf(r.Counts.Acked, "message"), r.Class, r.Class.Means(), need)
+	l.require(nameNodeSyncs, strings.ReplaceAll(strings.Trim(fmt.Sprint(counts), "[]"), " ", ", "), limit, least >= need, note)
 }
 
 // settingGate fails if the target itself reports a weaker setting than the cell has.
@@ -97,9 +94,8 @@ func settingGate(l *gateList, r *Result) {
 	if r.Weakened == "" {
 		return
 	}
-	g := l.add(nameSetting, r.Weakened, "as the flags ask", false)
-	g.Breaks = true
-	g.Note = fmt.Sprintf("the target runs with %s, which is weaker than --flush and --repl ask for", r.Weakened)
+	note := fmt.Sprintf("the target runs with %s, which is weaker than --flush and --repl ask for", r.Weakened)
+	l.require(nameSetting, r.Weakened, "as the flags ask", false, note)
 }
 
 func (r *Result) alone() bool { return r.Replication != nil && r.Replication.Alone }
@@ -109,8 +105,6 @@ func copiesGate(l *gateList, r *Result) {
 	if !r.alone() {
 		return
 	}
-	g := l.add(nameCopies, "1", "2", false)
-	g.Breaks = true
-	g.Note = "the master was alone for a time, and acknowledged with one copy: " +
-		"repeat the run on a quiet machine, or raise controllerHeartBeatTimeoutMills"
+	l.require(nameCopies, "1", "2", false, "the master was alone for a time, and acknowledged with one copy: "+
+		"repeat the run on a quiet machine, or raise controllerHeartBeatTimeoutMills")
 }

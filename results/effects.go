@@ -3,7 +3,6 @@ package results
 import (
 	"math"
 	"slices"
-	"sort"
 	"strings"
 
 	"rmq/internal/factor"
@@ -59,8 +58,8 @@ func (r *Run) Effects(s *Summary, m Metric, band float64) []*Effect {
 		}
 		es = append(es, &Effect{
 			Factor:   f,
-			From:     level(from.Cell, f),
-			To:       level(to.Cell, f),
+			From:     from.Cell.Level(f),
+			To:       to.Cell.Level(f),
 			Metric:   m,
 			Where:    where(to.Cell, varying, f),
 			Ratio:    r.decide(from, to, m, band).ratio(true),
@@ -113,14 +112,8 @@ func TurnsForVerdict(int) int { return verdict.FirstLook }
 // otherLevels returns a key that is equal for cells that differ at most in the factor except.
 func otherLevels(c Cell, except string) string {
 	var b strings.Builder
-	names := c.Factors()
-	names = slices.DeleteFunc(names, func(f Factor) bool { return f.Level == factor.Named(f.Name).Unnamed() })
-	sort.Slice(names, func(i, j int) bool {
-		return names[i].Name < names[j].Name
-	})
-
-	for _, f := range names {
-		if f.Name != except && f.Level != "" {
+	for _, f := range c.Factors() {
+		if f.Name != except && f.Level != "" && f.Level != factor.Named(f.Name).Unnamed() {
 			b.WriteString(f.Name + "=" + f.Level + "\x00")
 		}
 	}
@@ -131,66 +124,34 @@ func otherLevels(c Cell, except string) string {
 // effect is the mean log-ratio over the settings of the other factors, block by block, over the blocks that all of
 // them have.
 func MainEffects(es []*Effect) []*Effect {
-	type key struct {
-		factor   string
-		from, to string
-		metric   string
-		a, b     Class
-	}
-	groups := map[key][]*Effect{}
-	var order []key
-	for _, e := range es {
-		if e.Ratio.Value == 0 {
-			continue
-		}
-		k := key{
-			factor: e.Factor,
-			from:   e.From,
-			to:     e.To,
-			metric: e.Metric.Name,
-			a:      e.FromSide,
-			b:      e.ToSide,
-		}
-		if groups[k] == nil {
-			order = append(order, k)
-		}
-		groups[k] = append(groups[k], e)
-	}
+	es = slices.DeleteFunc(slices.Clone(es), func(e *Effect) bool { return e.Ratio.Value == 0 })
+	key := func(e *Effect) [6]any { return [...]any{e.Factor, e.From, e.To, e.Metric.Name, e.FromSide, e.ToSide} }
 
 	var out []*Effect
-	for _, k := range order {
-		g := groups[k]
-		if len(g) == 1 {
-			// Copy it: the correction below must not change the caller's effect.
-			one := *g[0]
-			out = append(out, &one)
+	for _, group := range groupBy(es, key) {
+		// Copy it: the correction below must not change the caller's effect.
+		m := new(*es[group[0]])
+		if len(group) == 1 {
+			out = append(out, m)
 			continue
 		}
 
-		m := &Effect{
-			Factor:   k.factor,
-			From:     k.from,
-			To:       k.to,
-			Metric:   g[0].Metric,
-			FromID:   g[0].FromID,
-			ToID:     g[0].ToID,
-			FromSide: k.a,
-			ToSide:   k.b,
-			Cells:    len(g),
-		}
-		var logs []byBlock
+		m.Where = ""
+		m.Cells = len(group)
 		m.Least = math.Inf(1)
-		for _, e := range g {
+		var logs []byBlock
+		for _, i := range group {
+			e := es[i]
 			logs = append(logs, e.logs)
 			m.Least = min(m.Least, e.Ratio.Value)
 			m.Most = max(m.Most, e.Ratio.Value)
 		}
 		// A block that lacks a setting would shift the mean by that setting, not by the factor.
-		means := meanByBlock(logs)
-		if len(means) == 0 {
+		m.logs = meanByBlock(logs)
+		if len(m.logs) == 0 {
 			continue
 		}
-		m.Ratio = ratioOfLogs(means.sorted(), g[0].Ratio.Band)
+		m.Ratio = ratioOfLogs(m.logs.sorted(), m.Ratio.Band)
 		out = append(out, m)
 	}
 	correct(out)

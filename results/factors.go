@@ -19,9 +19,7 @@ func varyingFactors(cells []Cell) []string {
 	var names []string
 	for _, c := range cells {
 		for _, f := range c.Factors() {
-			if !slices.Contains(names, f.Name) {
-				names = append(names, f.Name)
-			}
+			names = appendNew(names, f.Name)
 		}
 		for _, f := range differing(cells[0], c) {
 			varies[f] = true
@@ -37,8 +35,8 @@ func (r *Run) VaryingFactors() []string {
 	return varyingFactors(r.Manifest.Cells)
 }
 
-// level returns the level of a factor in a cell, also of one that the cell does not name.
-func level(c Cell, name string) string {
+// Level is the cell's level of a factor as text, also of one that it does not name; "" when there is no such factor.
+func (c Cell) Level(name string) string {
 	for _, f := range c.Factors() {
 		if f.Name == name {
 			return f.Level
@@ -51,16 +49,11 @@ func level(c Cell, name string) string {
 	return f.Unnamed()
 }
 
-// Level is the cell's level of a factor as text, "" when it has no such factor.
-func (c Cell) Level(factor string) string {
-	return level(c, factor)
-}
-
 // differingLevels names the factors in which two cells differ.
 func differingLevels(a, b Cell) []string {
 	var out []string
 	for _, f := range append(a.Factors(), b.Factors()...) {
-		if !slices.Contains(out, f.Name) && level(a, f.Name) != level(b, f.Name) {
+		if !slices.Contains(out, f.Name) && a.Level(f.Name) != b.Level(f.Name) {
 			out = append(out, f.Name)
 		}
 	}
@@ -71,7 +64,7 @@ func differingLevels(a, b Cell) []string {
 func differing(a, b Cell) []string {
 	out := differingLevels(a, b)
 	oneEach := func(c Cell) bool {
-		return level(c, "connections") == level(c, "producers")
+		return c.Level("connections") == c.Level("producers")
 	}
 	if slices.Contains(out, "connections") && oneEach(a) && oneEach(b) {
 		out = slices.DeleteFunc(out, func(f string) bool {
@@ -85,8 +78,8 @@ func differing(a, b Cell) []string {
 func where(c Cell, varying []string, except string) string {
 	var parts []string
 	for _, f := range varying {
-		if f != except && level(c, f) != "" {
-			parts = append(parts, f+" "+level(c, f))
+		if f != except && c.Level(f) != "" {
+			parts = append(parts, f+" "+c.Level(f))
 		}
 	}
 	return strings.Join(parts, ", ")

@@ -272,9 +272,7 @@ func AnalyseFailover(client string, samples []FailoverSample, after time.Duratio
 	t.MaxMS = ms(longest)
 	t.Bins = bins
 	// acks[before] is the first acknowledgement after the event.
-	before := sort.Search(len(acks), func(i int) bool {
-		return acks[i] >= 0
-	})
+	before, _ := slices.BinarySearch(acks, 0)
 	t.BeforePerS = float64(before) / (float64(failoverBefore) / 1e9)
 
 	next := first
@@ -369,12 +367,8 @@ func to95(acks []int64, before int, next, end int64) *float64 {
 
 	const bin = int64(FailoverBin)
 	for at := floorDiv(next, bin) * bin; at+failoverSpan <= end; at += bin {
-		lo := sort.Search(len(acks), func(i int) bool {
-			return acks[i] >= at
-		})
-		hi := sort.Search(len(acks), func(i int) bool {
-			return acks[i] >= at+failoverSpan
-		})
+		lo, _ := slices.BinarySearch(acks, at)
+		hi, _ := slices.BinarySearch(acks, at+failoverSpan)
 		if float64(hi-lo) >= want {
 			return Ptr(ms(max(at, 0)))
 		}
@@ -489,6 +483,8 @@ func (f *Failover) Summarize() []*FailoverSummary {
 func (f *Failover) summarize(event, client string) *FailoverSummary {
 	s := &FailoverSummary{Event: event, Client: client}
 	var next, window, silence, to95 []*float64
+	var fast, before, after []*float64 // under a sick leader
+	var elections []int64
 	for _, t := range f.Trials {
 		i := slices.IndexFunc(t.Clients, func(c FailoverClientTrial) bool {
 			return c.Client == client
@@ -514,6 +510,14 @@ func (f *Failover) summarize(event, client string) *FailoverSummary {
 		window = append(window, c.WindowMS)
 		silence = append(silence, c.SilenceMS)
 		to95 = append(to95, c.To95MS)
+		if c.Latency != nil {
+			fast = append(fast, c.Latency.FastMS)
+			before = append(before, c.Latency.BeforeMS)
+			after = append(after, c.Latency.AfterMS)
+			if t.Elections != nil {
+				elections = append(elections, *t.Elections)
+			}
+		}
 		s.Due += c.Due
 		s.Acked += c.Acked
 		s.Delayed += c.Delayed
@@ -540,7 +544,9 @@ func (f *Failover) summarize(event, client string) *FailoverSummary {
 	s.Window = figure(window)
 	s.Silence = figure(silence)
 	s.To95 = figure(to95)
-	s.Sick = f.summarizeSick(event, client)
+	if len(fast) > 0 {
+		s.Sick = &FailoverSickSummary{Fast: figure(fast), Before: figure(before), After: figure(after), Elections: elections}
+	}
 	return s
 }
 

@@ -100,29 +100,3 @@ type FailoverSickSummary struct {
 	// Elections has the number of each trial. It is empty if the replication mode does not elect.
 	Elections []int64 `json:"elections,omitempty"`
 }
-
-// summarizeSick returns nil if no trial of the event counts and has the client's latency.
-func (f *Failover) summarizeSick(event, client string) *FailoverSickSummary {
-	s := &FailoverSickSummary{}
-	var fast, before, after []*float64
-	for _, t := range f.Trials {
-		for _, c := range t.Clients {
-			if t.Event != event || t.Void != "" || c.Client != client || c.Latency == nil {
-				continue
-			}
-			fast = append(fast, c.Latency.FastMS)
-			before = append(before, c.Latency.BeforeMS)
-			after = append(after, c.Latency.AfterMS)
-			if t.Elections != nil {
-				s.Elections = append(s.Elections, *t.Elections)
-			}
-		}
-	}
-	if len(fast) == 0 {
-		return nil
-	}
-	s.Fast = figure(fast)
-	s.Before = figure(before)
-	s.After = figure(after)
-	return s
-}

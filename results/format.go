@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -21,13 +22,13 @@ func FormatUS(us float64) string {
 	case a == 0:
 		return "0 µs"
 	case a < 0.9995:
-		return sig3(us*1000) + " ns"
+		return FormatSig3(us*1000) + " ns"
 	case a < 999.5:
-		return sig3(us) + " µs"
+		return FormatSig3(us) + " µs"
 	case a < 999.5e3:
-		return sig3(us/1e3) + " ms"
+		return FormatSig3(us/1e3) + " ms"
 	}
-	return sig3(us/1e6) + " s"
+	return FormatSig3(us/1e6) + " s"
 }
 
 // FormatCount prints a count or a rate with three significant digits: 950, 12.3 k, 1.04 M.
@@ -37,7 +38,7 @@ func FormatCount(v float64) string {
 	}
 	scale := CountScale(v)
 	suffixes := map[float64]string{1: "", 1e3: " k", 1e6: " M", 1e9: " G"}
-	return sig3(v/scale) + suffixes[scale]
+	return FormatSig3(v/scale) + suffixes[scale]
 }
 
 // CountScale returns the divisor of FormatCount: 1, 1e3, 1e6 or 1e9.
@@ -51,11 +52,6 @@ func CountScale(v float64) float64 {
 		return 1e6
 	}
 	return 1e9
-}
-
-// FormatSig3 prints three significant digits without an exponent.
-func FormatSig3(v float64) string {
-	return sig3(v)
 }
 
 // FormatRate prints messages per second: "148 k msg/s".
@@ -74,23 +70,35 @@ func FormatBytes(v float64) string {
 		v /= 1024
 		i++
 	}
-	return sig3(v) + " " + units[i]
+	return FormatSig3(v) + " " + units[i]
 }
 
-// sig3 prints three significant digits without an exponent. A whole number gets no decimals.
-func sig3(v float64) string {
-	a := math.Abs(v)
-	switch {
-	case a == math.Trunc(a) && a < 1000:
+// FormatSig3 prints three significant digits without an exponent. A whole number gets no decimals.
+func FormatSig3(v float64) string {
+	switch a := math.Abs(v); {
+	case a == math.Trunc(a):
 		return strconv.FormatFloat(v, 'f', 0, 64)
-	case a >= 99.95:
-		return strconv.FormatFloat(v, 'f', 0, 64)
-	case a >= 9.995:
-		return strconv.FormatFloat(v, 'f', 1, 64)
 	case a >= 0.9995:
-		return strconv.FormatFloat(v, 'f', 2, 64)
+		return FormatLike(v, v)
 	}
 	return strconv.FormatFloat(v, 'g', 3, 64)
+}
+
+// FormatIn prints a value with the unit of a [Limit] or a [Metric].
+func FormatIn(v float64, unit string) string {
+	switch unit {
+	case "us":
+		return FormatUS(v)
+	case "s":
+		return FormatUS(v * 1e6)
+	case "B":
+		return FormatBytes(v)
+	case "B/s":
+		return FormatBytes(v) + "/s"
+	case "1/s":
+		return FormatCount(v) + "/s"
+	}
+	return strings.TrimSpace(FormatCount(v) + " " + unit)
 }
 
 // FormatLike prints v with as many decimals as three significant digits of ref have.
@@ -105,8 +113,8 @@ func FormatLike(v, ref float64) string {
 	return strconv.FormatFloat(v, 'f', decimals, 64)
 }
 
-// percent prints a share of one as a percentage, with a decimal below 10 %.
-func percent(f float64) string {
+// FormatPercent prints a share of one as a percentage, with a decimal below 10 %.
+func FormatPercent(f float64) string {
 	switch p := f * 100; {
 	case p == 0:
 		return "0 %"
@@ -117,11 +125,6 @@ func percent(f float64) string {
 	default:
 		return fmt.Sprintf("%.0f %%", p)
 	}
-}
-
-// FormatPercent prints a share of one as a percentage.
-func FormatPercent(f float64) string {
-	return percent(f)
 }
 
 // FormatPercentile prints percentile p of n samples from its value in µs, or why it is not

@@ -26,16 +26,14 @@ func (r *Result) DiskFull() bool {
 
 // freeDiskGate checks that the disk had room. Little room disturbs a result, and none breaks it.
 func freeDiskGate(l *gateList, r *Result) {
-	limit := "≥ " + percent(gateFreeDisk)
+	limit := "≥ " + FormatPercent(gateFreeDisk)
 	free := r.Resources.FreeDiskFrac
 	switch {
 	case r.DiskFull():
-		g := l.add(nameFreeDisk, "full", limit, false)
-		g.Breaks = true
-		g.Note = "the disk was full: free some space or name another --dir"
+		l.require(nameFreeDisk, "full", limit, false, "the disk was full: free some space or name another --dir")
 	case free == nil:
 		l.unverified(nameFreeDisk, limit, "statfs not offered")
 	default:
-		l.add(nameFreeDisk, percent(*free), limit, *free >= gateFreeDisk)
+		l.add(nameFreeDisk, FormatPercent(*free), limit, *free >= gateFreeDisk)
 	}
 }

@@ -141,6 +141,15 @@ func (l *gateList) add(name, value, limit string, ok bool) *Gate {
 	return &(*l)[len(*l)-1]
 }
 
+// require appends a gate whose failure breaks the result. The note is kept only after a failure.
+func (l *gateList) require(name, value, limit string, ok bool, note string) {
+	g := l.add(name, value, limit, ok)
+	g.Breaks = true
+	if !ok {
+		g.Note = note
+	}
+}
+
 // unverified appends a gate that could not be checked. note gives the reason.
 func (l *gateList) unverified(name, limit, note string) {
 	*l = append(*l, Gate{
@@ -154,7 +163,7 @@ func (l *gateList) unverified(name, limit, note string) {
 
 // fraction adds a gate on v ≤ limit, both shares of one. Without a value the gate is unverified, with the note missing.
 func (l *gateList) fraction(name string, v *float64, limit float64, missing string) {
-	text := "≤ " + percent(limit)
+	text := "≤ " + FormatPercent(limit)
 	if v == nil || math.IsNaN(*v) || math.IsInf(*v, 0) {
 		l.unverified(name, text, missing)
 		return
@@ -162,7 +171,7 @@ func (l *gateList) fraction(name string, v *float64, limit float64, missing stri
 
 	// The kernel counts in ticks, so over a short time a share can come out above one.
 	share := min(*v, 1)
-	g := l.add(name, percent(share), text, share <= limit)
+	g := l.add(name, FormatPercent(share), text, share <= limit)
 	g.Amount = share
 }
 
@@ -260,7 +269,7 @@ const ofWritten = "of what was written"
 func foreignWritesGate(l *gateList, r *Result, probe *Probe) {
 	res := r.Resources
 	span := r.spanS()
-	limit := "≤ " + percent(gateForeign)
+	limit := "≤ " + FormatPercent(gateForeign)
 	if res.ForeignDevBytes == nil || res.DevWriteBytes == nil || span <= 0 {
 		l.unverified(nameForeignIO, limit, "device counters not offered")
 		return
@@ -276,7 +285,7 @@ func foreignWritesGate(l *gateList, r *Result, probe *Probe) {
 
 	part := foreign / max(of, 1)
 	quiet := part <= gateForeign || foreign <= gateForeignBPS
-	g := l.add(nameForeignIO, percent(part), limit, quiet)
+	g := l.add(nameForeignIO, FormatPercent(part), limit, quiet)
 	g.Amount = part
 	g.Note = what
 }
@@ -342,49 +351,36 @@ func earlyAcksGate(l *gateList, c Cell, r *Result) {
 		return // few targets count this
 	}
 	n := *r.Resources.EarlyAcks
-	g := l.add(nameEarlyAcks, fmt.Sprint(n), "0", n == 0)
-	g.Breaks = true
-	if g.Status == GateFailed {
-		g.Note = fmt.Sprintf("the engine acknowledged %d times before the promised flush (%s)", n, c.Flush)
-	}
+	note := fmt.Sprintf("the engine acknowledged %d times before the promised flush (%s)", n, c.Flush)
+	l.require(nameEarlyAcks, fmt.Sprint(n), "0", n == 0, note)
 }
 
 // flushGate checks that the promised flushes reached the device.
 func flushGate(l *gateList, c Cell, r *Result, fsType string) {
 	const name = nameFlushes
 	acked := float64(r.Counts.Acked)
-	if MemoryFS(fsType) {
-		l.unverified(name, "device flushes", r.ClassNote)
-		return
-	}
 	// DLedger acknowledges from the page cache whatever the flush mode, so it promises no flushes.
-	if c.Flush == "sync" && r.Class == ClassD4 {
+	if MemoryFS(fsType) || c.Flush == "sync" && r.Class == ClassD4 {
 		l.unverified(name, "device flushes", r.ClassNote)
-		return
-	}
-
-	if c.Flush == "sync" {
-		need := leastFlushes(r)
-		limit := fmt.Sprintf("≥ %s device flushes", FormatCount(need))
-		if r.Resources.DevFlushes == nil {
-			l.unverified(name, limit, "the device counts no flushes")
-			return
-		}
-		n := float64(*r.Resources.DevFlushes)
-		g := l.add(name, FormatCount(n)+" device flushes", limit, n >= need)
-		g.Breaks = true
 		return
 	}
 
 	// Asynchronous flush promises no flushes either. The gate only checks that the target does not flush each message.
-	const limit = "not one device flush per message"
+	n := counter(r.Resources.DevFlushes)
+	limit := "not one device flush per message"
+	ok := acked < 100 || n < acked/2
+	if c.Flush == "sync" {
+		need := leastFlushes(r)
+		limit = fmt.Sprintf("≥ %s device flushes", FormatCount(need))
+		ok = n >= need
+	}
+
 	if r.Resources.DevFlushes == nil {
 		l.unverified(name, limit, "the device counts no flushes")
 		return
 	}
-	n := float64(*r.Resources.DevFlushes)
-	few := acked < 100 || n < acked/2
-	l.add(name, FormatCount(n)+" device flushes", limit, few)
+	g := l.add(name, FormatCount(n)+" device flushes", limit, ok)
+	g.Breaks = c.Flush == "sync"
 }
 
 // leastFlushes returns the fewest device flushes with which every message can have been on the disk before its

@@ -36,8 +36,6 @@ func killGate(l *gateList, r *Result) {
 		l.unverified(nameKill, limit, "nothing was acknowledged before the kill")
 	default:
 		fault := r.KillFault()
-		g := l.add(nameKill, fmt.Sprintf("lost %d of %d", v.Lost+v.Unread, v.Acked), limit, fault == "")
-		g.Breaks = true
-		g.Note = fault
+		l.require(nameKill, fmt.Sprintf("lost %d of %d", v.Lost+v.Unread, v.Acked), limit, fault == "", fault)
 	}
 }

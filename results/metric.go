@@ -104,13 +104,8 @@ func (m Metric) partsOf(rep *Rep, p Part) []*Result {
 
 // Format prints a value: a time or a size with its unit, any other as a number.
 func (m Metric) Format(v float64) string {
-	switch m.Unit {
-	case "us":
-		return FormatUS(v)
-	case "s":
-		return FormatUS(v * 1e6)
-	case "B":
-		return FormatBytes(v)
+	if m.Unit == "us" || m.Unit == "s" || m.Unit == "B" {
+		return FormatIn(v, m.Unit)
 	}
 	if 0 < v && v < 0.001 { // without an exponent
 		return strconv.FormatFloat(v, 'f', 2-int(math.Floor(math.Log10(v))), 64)

@@ -39,24 +39,18 @@ type NeighbourSummary struct {
 
 // summarizeNeighbour returns nil for a cell without a modest producer.
 func (s *CellSummary) summarizeNeighbour() *NeighbourSummary {
-	var sum NeighbourSummary
-	var pacing []float64
-	for _, rep := range s.counted {
-		n := rep.Part(s.Part).Neighbour
-		if n == nil {
-			continue
-		}
-		sum.Due += n.Counts.Due
-		sum.Failed += n.Failed()
-		pacing = append(pacing, n.Pacing.P99)
-	}
-	if pacing == nil {
+	if len(s.values(Metric{pick: neighbourFailed})) == 0 {
 		return nil
 	}
-	sum.P50 = s.Estimate(metricNamed(MetricNeighbourP50))
-	sum.P99 = s.Estimate(metricNamed(MetricNeighbourP99))
-	sum.PaceP99 = Median(pacing)
-	return &sum
+	own := func(r *Result) *Neighbour { return r.Neighbour }
+	total := func(pick picker) int64 { return int64(s.Estimate(Metric{pick: pick}).Sum()) }
+	return &NeighbourSummary{
+		P50:     s.Estimate(metricNamed(MetricNeighbourP50)),
+		P99:     s.Estimate(metricNamed(MetricNeighbourP99)),
+		PaceP99: s.median(within(own, func(n *Neighbour) float64 { return n.Pacing.P99 })),
+		Due:     total(within(own, func(n *Neighbour) float64 { return float64(n.Counts.Due) })),
+		Failed:  total(neighbourFailed),
+	}
 }
 
 // HasNeighbour reports whether any cell has a modest producer.

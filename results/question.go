@@ -38,11 +38,11 @@ func conditions(c Cell) string {
 	return otherLevels(c.With(map[string]string{FactorBroker: "", FactorLinger: ""}), "driver")
 }
 
-// groupBy returns the indexes of the cells with equal keys, in the order of the matrix.
-func groupBy(cells []Cell, key func(Cell) string) (groups [][]int) {
-	at := map[string]int{}
-	for i, c := range cells {
-		k := key(c)
+// groupBy returns the indexes of the items with equal keys, in their order.
+func groupBy[T any, K comparable](items []T, key func(T) K) (groups [][]int) {
+	at := map[K]int{}
+	for i, item := range items {
+		k := key(item)
 		if _, ok := at[k]; !ok {
 			at[k] = len(groups)
 			groups = append(groups, nil)

@@ -74,23 +74,11 @@ func (s shift) sorted() shift {
 	return s
 }
 
-// below is the p of "the true shift is x or more": small when the data is below x.
-func (s shift) below(x float64) float64 {
-	atLeast := len(s.steps) - sort.SearchFloat64s(s.steps, x)
-	return s.chance[atLeast]
-}
-
-// above is the p of "the true shift is x or less": small when the data is above x.
-func (s shift) above(x float64) float64 {
-	atMost := sort.Search(len(s.steps), func(i int) bool {
-		return s.steps[i] > x
-	})
-	return s.chance[atMost]
-}
-
 // p is the two-sided p of "there is no shift".
 func (s shift) p() float64 {
-	return min(1, 2*s.below(0), 2*s.above(0))
+	negative := sort.SearchFloat64s(s.steps, 0)
+	notPositive := sort.Search(len(s.steps), func(i int) bool { return s.steps[i] > 0 })
+	return min(1, 2*s.chance[len(s.steps)-negative], 2*s.chance[notPositive])
 }
 
 // SignFlipP is the two-sided p of "the paired differences are symmetric about zero".

@@ -19,11 +19,6 @@ func Median(xs []float64) float64 {
 	}
 	s := slices.Clone(xs)
 	slices.Sort(s)
-	return medianSorted(s)
-}
-
-// medianSorted is Median for values that are sorted. s must not be empty.
-func medianSorted(s []float64) float64 {
 	n := len(s)
 	if n%2 == 1 {
 		return s[n/2]

@@ -189,15 +189,14 @@ func summarizeCell(c *CellRuns, p Part) *CellSummary {
 		Cell: c.Cell,
 		Part: p,
 	}
-	var valid, all []*Rep
 	for _, rep := range c.Reps {
 		res := rep.Part(p)
 		if res == nil {
 			continue
 		}
-		all = append(all, rep)
+		s.all = append(s.all, rep)
 		if res.Valid {
-			valid = append(valid, rep)
+			s.counted = append(s.counted, rep)
 		}
 		switch res.Grade {
 		case GradeDisturbed:
@@ -208,31 +207,27 @@ func summarizeCell(c *CellRuns, p Part) *CellSummary {
 
 		// Gates and notes come from broken repetitions too: they explain why those were left out.
 		s.addGates(res)
-		for _, n := range res.Notes {
-			s.addNote(n)
-		}
+		s.Notes = appendNew(s.Notes, res.Notes...)
 		for _, ph := range res.Phases {
 			if ph.Note != "" {
-				s.addNote(ph.Name + ": " + ph.Note)
+				s.Notes = appendNew(s.Notes, ph.Name+": "+ph.Note)
 			}
 		}
 	}
-	if len(all) == 0 {
+	if len(s.all) == 0 {
 		return nil
 	}
 
-	s.all = all
-	s.Reps = len(all)
-	s.Valid = len(valid)
+	s.Reps = len(s.all)
+	s.Valid = len(s.counted)
 	s.Grade = GradeClean
-	s.counted = valid
 	switch {
 	// Figures of invalid repetitions are shown and marked, never compared.
-	case len(valid) == 0:
-		s.counted = all
+	case s.Valid == 0:
+		s.counted = s.all
 		s.OnlyInvalid = true
 		s.Grade = GradeBroken
-	case 2*s.NotSustained >= len(valid):
+	case 2*s.NotSustained >= s.Valid:
 		s.Grade = GradeNotSustained
 	case s.Disturbed+s.NotSustained > 0:
 		s.Grade = GradeDisturbed
@@ -345,9 +340,7 @@ func (s *CellSummary) fillReplication() {
 
 		// Hops keep the order in which they first appear, which is the order of an append.
 		for _, h := range r.Hops {
-			if hops[h.Name] == nil {
-				order = append(order, h.Name)
-			}
+			order = appendNew(order, h.Name)
 			hops[h.Name] = append(hops[h.Name], h.MeanUS)
 			counts[h.Name] += h.N
 		}
@@ -439,18 +432,18 @@ func (s *CellSummary) addGates(r *Result) {
 	}
 
 	for _, g := range r.UnverifiedGates() {
-		if !slices.Contains(s.Unverified, g.Name) {
-			s.Unverified = append(s.Unverified, g.Name)
-		}
+		s.Unverified = appendNew(s.Unverified, g.Name)
 	}
 }
 
-// addNote records a note unless the summary has it already.
-func (s *CellSummary) addNote(n string) {
-	if slices.Contains(s.Notes, n) {
-		return
+// appendNew appends the texts that all does not have.
+func appendNew(all []string, texts ...string) []string {
+	for _, text := range texts {
+		if !slices.Contains(all, text) {
+			all = append(all, text)
+		}
 	}
-	s.Notes = append(s.Notes, n)
+	return all
 }
 
 // Validity puts the grade into words: "clean", "disturbed", "broken", "disturbed, 1 of 3 broken".
@@ -465,7 +458,7 @@ func (s *CellSummary) Validity() string {
 }
 
 // mostCommon returns the key with the highest count. Of equal counts the first key in sorted order wins.
-func mostCommon(m map[string]int) string {
+func mostCommon[N int | int64](m map[string]N) string {
 	best := ""
 	for _, k := range slices.Sorted(maps.Keys(m)) {
 		if best == "" || m[k] > m[best] {

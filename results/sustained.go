@@ -2,7 +2,6 @@ package results
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -80,7 +79,7 @@ func sustainedGate(l *gateList, r *Result, cpus int) {
 	limit := "more than 0"
 	if r.Part == PartOpen {
 		value = fmt.Sprintf("took %s of %s", FormatCount(r.Throughput.AckedPerS), FormatRate(r.Throughput.OfferedPerS))
-		limit = "≥ " + percent(takenShare)
+		limit = "≥ " + FormatPercent(takenShare)
 	}
 
 	g := l.add(nameSustained, value, limit, r.sustained())
@@ -121,7 +120,7 @@ func (r *Result) causes(cpus int) []string {
 		}
 	}
 	if n := r.Counts.FailedTotal(); n > 0 {
-		said = append(said, fmt.Sprintf("%s failed: %s", countOf(n, "send"), r.mostFailed()))
+		said = append(said, fmt.Sprintf("%s failed: %s", countOf(n, "send"), mostCommon(r.Counts.Failed)))
 	}
 	if n := r.unanswered(); n > 0 {
 		said = append(said, fmt.Sprintf("%s had no response", countOf(n, "message")))
@@ -130,12 +129,12 @@ func (r *Result) causes(cpus int) []string {
 	capacity := float64(cpus) * r.spanS()
 	foreign := share(r.Resources.ForeignCPUS, capacity)
 	if foreign != nil && *foreign > causeForeign {
-		used := percent(min(*foreign, 1))
+		used := FormatPercent(min(*foreign, 1))
 		said = append(said, fmt.Sprintf("other processes used %s of the CPU", used))
 	}
 	steal := share(r.Resources.StealS, capacity)
 	if steal != nil && *steal > causeSteal {
-		took := percent(min(*steal, 1))
+		took := FormatPercent(min(*steal, 1))
 		said = append(said, fmt.Sprintf("the hypervisor took %s of the CPU", took))
 	}
 
@@ -146,17 +145,6 @@ func (r *Result) causes(cpus int) []string {
 			"the first answers came after the end: use a longer --duration, or fewer messages in flight")
 	}
 	return said
-}
-
-// mostFailed is the error that most sends failed with.
-func (r *Result) mostFailed() string {
-	most := ""
-	for _, kind := range slices.Sorted(maps.Keys(r.Counts.Failed)) {
-		if most == "" || r.Counts.Failed[kind] > r.Counts.Failed[most] {
-			most = kind
-		}
-	}
-	return most
 }
 
 // countOf prints a number with a noun in singular or plural: "1 send", "3 sends".

@@ -87,7 +87,7 @@ func printProbe(w io.Writer, p *results.Probe, env *results.Env) error {
 		if !ok {
 			return "not measured"
 		}
-		return limitValue(l)
+		return results.FormatIn(l.Value, l.Unit)
 	}
 	row := func(title, text string) {
 		fmt.Fprintf(w, "%-15s %s\n", title, text)
@@ -131,7 +131,7 @@ func printLimits(w io.Writer, p *results.Probe) error {
 		what := strings.TrimSpace(results.LimitTitle(l.Name) + " " + l.Note)
 		rows = append(rows, []string{
 			l.Name,
-			limitValue(l),
+			results.FormatIn(l.Value, l.Unit),
 			p50,
 			p99,
 			count,
@@ -148,21 +148,4 @@ func printLimits(w io.Writer, p *results.Probe) error {
 	}
 	_, err := fmt.Fprintf(w, "took %.1f s in %s\n", p.Start.TookS, p.Start.Dir)
 	return err
-}
-
-// limitValue formats the value of l with its unit.
-func limitValue(l results.Limit) string {
-	switch l.Unit {
-	case "us":
-		return results.FormatUS(l.Value)
-	case "B":
-		return results.FormatBytes(l.Value)
-	case "B/s":
-		return results.FormatBytes(l.Value) + "/s"
-	case "1/s":
-		return results.FormatCount(l.Value) + "/s"
-	case "msg/s":
-		return results.FormatRate(l.Value)
-	}
-	return results.FormatSig3(l.Value) + " " + l.Unit
 }

@@ -62,18 +62,11 @@ func Replicated(flush, repl []string, topics []int) []results.Cell {
 	var cs []results.Cell
 	for _, f := range flush {
 		for _, r := range repl {
-			for _, t := range topics {
-				cs = append(cs, results.Cell{
-					Driver:    factor.Wire,
-					Flush:     f,
-					Repl:      r,
-					Write:     "pwrite",
-					Topics:    t,
-					Queues:    8,
-					SizeBytes: 1024,
-					Producers: 16,
-					Window:    64,
-				})
+			for _, c := range Matrix([]string{f}, topics, []int{16}) {
+				c.Driver = factor.Wire
+				c.Repl = r
+				c.Window = 64
+				cs = append(cs, c)
 			}
 		}
 	}

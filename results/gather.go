@@ -34,6 +34,7 @@ func Gather(dir string, runs ...*Run) *Store {
 	for _, run := range runs {
 		all.Env = cmp.Or(all.Env, run.Env)
 		m.include(run.Manifest)
+		m.Searches = append(m.Searches, run.Manifest.Searches...)
 		for _, c := range run.Cells {
 			cell := c.Cell
 			if first := origins[cell.ID()]; first != nil && !run.Manifest.repeats(first) {
@@ -48,13 +49,16 @@ func Gather(dir string, runs ...*Run) *Store {
 	return s
 }
 
-// include adds the state and the remarks of a part.
+// include adds the state and the remarks of a part. One incomplete part makes the whole incomplete, and the first reason stays.
 func (m *Manifest) include(part *Manifest) {
 	m.Complete = m.Complete && part.Complete
 	m.Reason = cmp.Or(m.Reason, part.Reason)
-	m.Absent = append(m.Absent, part.Absent...)
-	m.Searches = append(m.Searches, part.Searches...)
-	m.Notes = slices.Compact(append(m.Notes, part.Notes...))
+	m.Notes = appendNew(m.Notes, part.Notes...)
+	for _, a := range part.Absent {
+		if !m.IsAbsent(a.Cell) {
+			m.Absent = append(m.Absent, a)
+		}
+	}
 	if part.Ended.After(m.Ended) {
 		m.Ended = part.Ended
 	}

@@ -44,12 +44,7 @@ func Join(dir string, parts []*Store) (*Store, error) {
 
 		all.Order = append(all.Order, m.Order...)
 		all.Reps += m.Reps
-		all.Ended = m.Ended
-		// One incomplete part makes the whole run incomplete, and the first reason stays.
-		all.Complete = all.Complete && m.Complete
-		if !all.Complete && all.Reason == "" {
-			all.Reason = m.Reason
-		}
+		all.include(m)
 	}
 
 	if out == nil {

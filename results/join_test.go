@@ -1,6 +1,7 @@
 package results_test
 
 import (
+	"os"
 	"path/filepath"
 	"testing"
 
@@ -45,4 +46,23 @@ func TestJoin(t *testing.T) {
 	require.ErrorIs(t, err, results.ErrNoRun)
 	_, err = results.Join(filepath.Join(dir, "mixed"), []*results.Store{write(t, smallest()), write(t, resultstest.Options{Reps: 1})})
 	require.ErrorContains(t, err, "only runs of one matrix can be joined")
+}
+
+// Proves that a system that fails in a later turn leaves a run that can be read, and that remarks are not repeated.
+func TestJoinKeepsALaterAbsence(t *testing.T) {
+	o := smallest()
+	o.Manifest = func(m *results.Manifest) { m.Notes = []string{"one", "two"} }
+	first, second := write(t, o), write(t, o)
+	m, err := second.Manifest()
+	require.NoError(t, err)
+	m.Absent = []results.Absent{{Cell: m.Cells[0], Why: "it has crashed"}}
+	require.NoError(t, second.WriteManifest(m))
+	require.NoError(t, os.Remove(filepath.Join(second.RepDir(m.Cells[0], 0), results.ResultFile)))
+
+	st, err := results.Join(t.TempDir(), []*results.Store{first, second, second})
+	require.NoError(t, err)
+	run, err := st.Load()
+	require.NoError(t, err)
+	require.Equal(t, m.Absent, run.Manifest.Absent)
+	require.Equal(t, m.Notes, run.Manifest.Notes)
 }

@@ -15,7 +15,7 @@ type plain struct {
 	stride int64
 }
 
-func (s *plain) Next() (m shape.Message, _ error) {
+func (s *plain) Next(m *shape.Message) error {
 	if s.choose != nil {
 		topic, queue := s.choose.pick()
 		m.Topic = topic
@@ -25,7 +25,7 @@ func (s *plain) Next() (m shape.Message, _ error) {
 		m.At = s.pacer.IntendedAt(s.n)
 		s.n += s.stride
 	}
-	return m, nil
+	return nil
 }
 
 func (*plain) Close() {}
@@ -91,12 +91,11 @@ func (w *worker) lookAhead() {
 	w.nextDue = w.base + int64(w.read(w.ahead).At)
 }
 
-// read returns the next message of a source. An error stops the worker.
-func (w *worker) read(s shape.Source) shape.Message {
-	m, err := s.Next()
-	if err != nil {
+// read returns the next message of a source, which is valid until the next call. An error stops the worker.
+func (w *worker) read(s shape.Source) *shape.Message {
+	if err := s.Next(&w.next); err != nil {
 		w.err = err
-		return shape.Message{At: shape.Never}
+		w.next = shape.Message{At: shape.Never}
 	}
-	return m
+	return &w.next
 }

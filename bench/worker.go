@@ -68,7 +68,8 @@ type worker struct {
 	delayed int64 // open loop: messages below it have been checked for delay
 	bytes   int64 // of log that the encoded messages take
 
-	source shape.Source // at message n
+	next   shape.Message // see read
+	source shape.Source  // at message n
 	// An open loop reads its schedule twice, so that a backlog takes no memory.
 	schedule shape.Source // becomes the source when the load begins
 	ahead    shape.Source // at message seen
@@ -265,7 +266,7 @@ func (w *worker) build(o *Op, now int64) {
 }
 
 // fillSized makes the body of a message whose source has decided its size.
-func (w *worker) fillSized(o *Op, m shape.Message) {
+func (w *worker) fillSized(o *Op, m *shape.Message) {
 	lane := ledger.NoLane
 	if w.producers > 0 {
 		lane = m.Producer % w.producers

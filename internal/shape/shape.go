@@ -21,8 +21,8 @@ const Never = time.Duration(1) << 62
 // Source yields the messages of one worker. Their times never fall, and do not depend on when Next is called: two sources
 // that were made alike yield the same. Not for concurrent use.
 type Source interface {
-	// Next returns the next message, without an allocation.
-	Next() (Message, error)
+	// Next sets the fields of m that the source decides, without an allocation. Returning a copy would slow plain loads.
+	Next(m *Message) error
 	Close()
 }
 

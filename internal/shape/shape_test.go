@@ -14,9 +14,10 @@ import (
 // even is a plain schedule.
 type even struct{ perS, n float64 }
 
-func (e *even) Next() (Message, error) {
+func (e *even) Next(m *Message) error {
+	m.At = time.Duration(e.n * 1e9 / e.perS)
 	e.n++
-	return Message{At: time.Duration((e.n - 1) * 1e9 / e.perS)}, nil
+	return nil
 }
 
 func (*even) Close() {}
@@ -35,7 +36,8 @@ func TestStages(t *testing.T) {
 		s, err := stages.Apply(&even{perS: stages.PerS()}, Part{PerS: stages.PerS(), Warmup: time.Second, Duration: 4 * time.Second})
 		require.NoError(t, err)
 		got := make([]int, len(want))
-		for m, _ := s.Next(); m.At < 5*time.Second; m, _ = s.Next() {
+		var m Message
+		for s.Next(&m) == nil && m.At < 5*time.Second {
 			got[m.At/time.Second]++
 		}
 		require.Equal(t, want, got, text)
@@ -54,7 +56,8 @@ func TestSizes(t *testing.T) {
 	require.NoError(t, err)
 	got := map[int]int{}
 	for range 10_000 {
-		m, _ := s.Next()
+		var m Message
+		require.NoError(t, s.Next(&m))
 		got[m.SizeBytes]++
 	}
 	require.InDeltaMapValues(t, map[int]int{100: 8000, 1024: 1000, 1025: 1000}, got, 120)

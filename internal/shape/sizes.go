@@ -88,8 +88,8 @@ type mixed struct {
 	rng    *rand.Rand
 }
 
-func (s *mixed) Next() (Message, error) {
-	m, err := s.Source.Next()
+func (s *mixed) Next(m *Message) error {
+	err := s.Source.Next(m)
 	left := s.rng.Float64() * s.weight
 	var r SizeRange
 	for _, r = range s.mix {
@@ -98,5 +98,5 @@ func (s *mixed) Next() (Message, error) {
 		}
 	}
 	m.SizeBytes = r.Low + s.rng.IntN(r.High-r.Low+1)
-	return m, err
+	return err
 }

@@ -121,8 +121,8 @@ type staged struct {
 	before  float64       // messages before current
 }
 
-func (s *staged) Next() (Message, error) {
-	m, err := s.Source.Next()
+func (s *staged) Next(m *Message) error {
+	err := s.Source.Next(m)
 	// The time was rounded down, which would move the first message after a pause to before it.
 	n := (m.At + 1).Seconds() * s.perS
 	for n >= s.before+s.current.messages() {
@@ -132,5 +132,5 @@ func (s *staged) Next() (Message, error) {
 		s.begun++
 	}
 	m.At = s.start + s.current.timeOf(n-s.before)
-	return m, err
+	return err
 }

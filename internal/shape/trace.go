@@ -115,25 +115,26 @@ func (r *replay) rewind() (err error) {
 	return err
 }
 
-func (r *replay) Next() (Message, error) {
+func (r *replay) Next(m *Message) (err error) {
 	if r.left == 0 {
 		if r.speed > 0 {
-			return Message{At: Never}, r.trace.unchanged()
+			m.At = Never
+			return r.trace.unchanged()
 		}
 		if err := r.rewind(); err != nil {
-			return Message{}, err
+			return err
 		}
 	}
 	r.left--
-	m, err := r.rows.Next()
+	*m, err = r.rows.Next()
 	if errors.Is(err, io.EOF) || m.SizeBytes > r.trace.MaxSize || m.Queue >= r.trace.Queues || m.At > r.trace.Span {
-		return Message{}, r.trace.changed()
+		return r.trace.changed()
 	}
 	m.Topic %= r.topics
 	if r.speed > 0 {
 		m.At = time.Duration(float64(m.At) / r.speed)
 	}
-	return m, err
+	return err
 }
 
 func (r *replay) Close() {

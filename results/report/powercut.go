@@ -188,9 +188,7 @@ func (p *PowerCuts) rowName(c *results.Cut) string {
 
 // table has a row for each system that was tested. A terminal has no room for the settings.
 func (p *PowerCuts) table(f page.Form) *page.Table {
-	played := slices.DeleteFunc(slices.Clone(p.run.Systems), func(c *results.Cut) bool {
-		return len(c.Trials) == 0
-	})
+	played := filter(p.run.Systems, func(c *results.Cut) bool { return len(c.Trials) > 0 })
 	// Most runs have one cut for each system and no duplicates. These columns would then only make the table wide.
 	cuts := slices.ContainsFunc(played, func(c *results.Cut) bool {
 		return len(c.Trials) > 1
@@ -201,16 +199,19 @@ func (p *PowerCuts) table(f page.Form) *page.Table {
 
 	t := &page.Table{}
 	for _, c := range played {
-		missing := "unknown"
-		if sum, back := readBack(c); back > 0 {
-			missing = results.FormatCount(float64(sum.Missing))
+		sum, back := readBack(c)
+		missing := results.FormatCount(float64(sum.Missing))
+		if back == 0 {
+			missing = "unknown"
+		} else if back < len(c.Trials) {
+			missing += " + unknown"
 		}
 		row := t.Row()
 		row.Left("system", p.rowName(c))
 		row.Left("an ack means", c.Class.Means())
 		row.Right("acked", results.FormatCount(float64(c.Total().Acked)))
 		row.Right("missing", missing)
-		if sum, _ := readBack(c); sum.LostS > 0 {
+		if sum.LostS > 0 {
 			row.Right("lost", results.FormatUS(sum.LostS*1e6))
 		}
 		if twice {
@@ -259,11 +260,8 @@ func (p *PowerCuts) remarks(f page.Form) (out []string) {
 		for _, t := range c.Trials {
 			texts = append(texts, t.Why)
 		}
-		for _, text := range append(texts, c.Absent) {
-			remark := p.rowName(c) + ", " + c.Class.Means() + ": " + text
-			if text != "" && !slices.Contains(out, remark) {
-				out = append(out, remark)
-			}
+		for _, text := range appendNew(nil, append(texts, c.Absent)...) {
+			out = appendNew(out, p.rowName(c)+", "+c.Class.Means()+": "+text)
 		}
 	}
 	return out

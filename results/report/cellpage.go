@@ -179,7 +179,11 @@ func (r *Renderer) figures(v *cellView) (*page.Facts, error) {
 	if s := v.Closed; s != nil {
 		note := strings.TrimSpace(countSpread(s.Rate) + " with " + fmt.Sprint(s.InFly) + " in flight")
 		add("at full speed", results.FormatRate(s.Rate.Median), note)
-		add("of the nearest limit", limitShare(s), limitNote(s))
+		if l := s.Limit; l != nil {
+			add("of the nearest limit", results.FormatPercent(l.Fraction), l.Label+": "+limitValue(l.Value, l.Unit))
+		} else {
+			add("of the nearest limit", "n/a", "no limit was probed")
+		}
 	}
 
 	if n := v.neighbour(); n != nil {
@@ -212,14 +216,6 @@ func (r *Renderer) figures(v *cellView) (*page.Facts, error) {
 		add("disk bytes for each log byte", ratioText(*s.WriteAmp), note)
 	}
 	return fs, nil
-}
-
-// limitNote names the nearest probed limit, with its value.
-func limitNote(s *results.CellSummary) string {
-	if s.Limit == nil {
-		return "no limit was probed"
-	}
-	return fmt.Sprintf("%s: %s", s.Limit.Label, limitValue(s.Limit.Value, s.Limit.Unit))
 }
 
 // strips returns the rows of the chart of repetitions.

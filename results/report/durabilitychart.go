@@ -34,8 +34,8 @@ func (r *Renderer) Durability(w io.Writer) error {
 
 	// The image travels without the report, so it needs the report's warnings.
 	notes := slices.Concat(d.explanations(), r.warnings())
-	for _, trouble := range r.troubles() {
-		notes = append(notes, trouble.Text)
+	for _, s := range r.troubles() {
+		notes = append(notes, s.Text)
 	}
 	for _, note := range notes {
 		s.paragraph("axis", page.UpperFirst(note))

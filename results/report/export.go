@@ -72,10 +72,7 @@ type Spectrum struct {
 func (r *Renderer) Hgrm() ([]Spectrum, error) {
 	var all []Spectrum
 	for _, v := range r.sound() {
-		s := v.any()
-		if v.Open != nil {
-			s = v.Open
-		}
+		s := v.latencies()
 		name := results.HistResponse
 		if v.neighbour() != nil {
 			name = results.HistNeighbour

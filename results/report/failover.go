@@ -80,12 +80,7 @@ const (
 // page builds the report for one form of output.
 func (r *Failover) page(to page.Form) *page.Block {
 	f := r.f
-	state := "complete"
-	if !f.Complete {
-		state = "INCOMPLETE: " + orUnknown(f.Reason)
-	}
-	setting := fmt.Sprintf("%s flush, replication %s%s, durability %s (%s), %s",
-		f.Flush, f.Repl, Distinction(f.Cell(), nil), f.Class, f.Class.Means(), state)
+	setting := fmt.Sprintf("%s, durability %s (%s), %s", failoverMode(f), f.Class, f.Class.Means(), status(f.Complete, f.Reason))
 	load := fmt.Sprintf("%s of %s bodies in %s of %s, %s or more of log, %s, seed %d",
 		results.FormatRate(f.RatePerS),
 		results.FormatSize(int64(f.SizeBytes)),
@@ -123,6 +118,10 @@ func (r *Failover) page(to page.Form) *page.Block {
 		page.Titled("Trials", page.Folding("Every trial", r.trialTable())),
 		page.Titled("Repeat", page.Commands{{What: "The whole run", Line: strings.Join(f.Command, " ")}}),
 	)
+}
+
+func failoverMode(f *results.Failover) string {
+	return fmt.Sprintf("%s flush, replication %s%s", f.Flush, f.Repl, Distinction(f.Cell(), nil))
 }
 
 // timeText prints microseconds. The largest float64 means that the moment never came; see [results.FailoverFigure].
@@ -462,49 +461,44 @@ func CompareFailover(w io.Writer, format string, a, b *results.Failover, cs []*r
 		}{results.SchemaVersion, a.RunID, b.RunID, cs})
 	}
 
-	var rows []*results.CellComparison
-	for _, c := range cs {
+	doc := page.Group("")
+	t := &page.Table{Spare: []string{"A p99", "B p99"}}
+	var notes []string
+	for i, c := range cs {
 		// Failover runs count in milliseconds, comparisons in microseconds.
 		metric := results.Metric{
 			Label: c.Figure + " after " + eventTitles[c.Event],
 			Unit:  "us",
 			Lower: true,
 		}
-		rows = append(rows, &results.CellComparison{
+		x := &results.CellComparison{
 			Metric: metric,
 			A:      c.A.P50 * 1e3,
 			B:      c.B.P50 * 1e3,
 			Ratio:  c.Ratio,
-		})
-	}
+		}
+		if i == 0 && x.Ranked() {
+			doc.Add(page.Plain(rankSentence(x, 1)))
+		}
 
-	t := &page.Table{Spare: []string{"A p99", "B p99"}}
-	var notes []string
-	for i, c := range cs {
 		row := t.Row()
 		row.Left("event", eventTitles[c.Event])
 		row.Left("client", c.Client)
 		row.Left("figure", c.Figure)
 		row.Right("A p99", msFigure(c.A.P99))
 		row.Right("B p99", msFigure(c.B.P99))
-		ratioColumns(row, c.Client+", "+rows[i].Metric.Label, rows[i])
-		note := page.UpperFirst(c.Why) + "."
-		if c.Why != "" && !slices.Contains(notes, note) {
-			notes = append(notes, note)
+		ratioColumns(row, c.Client+", "+metric.Label, x)
+		if c.Why != "" {
+			notes = appendNew(notes, page.UpperFirst(c.Why)+".")
 		}
 	}
 
-	if slices.ContainsFunc(rows, func(x *results.CellComparison) bool { return x.Ratio.Verdict == results.Inconclusive }) {
+	if slices.ContainsFunc(cs, func(x *results.FailoverComparison) bool { return x.Ratio.Verdict == results.Inconclusive }) {
 		notes = append(notes, "An undecided verdict needs more trials: raise --trials.")
 	}
 
-	doc := page.Group("")
-	if len(rows) > 0 && rows[0].Ranked() {
-		doc.Add(page.Plain(rankSentence(rows[0], 1)))
-	}
 	describe := func(f *results.Failover) string {
-		return fmt.Sprintf("%s: %s flush, replication %s%s, %s",
-			f.RunID, f.Flush, f.Repl, Distinction(f.Cell(), nil), results.FormatRate(f.RatePerS))
+		return fmt.Sprintf("%s: %s, %s", f.RunID, failoverMode(f), results.FormatRate(f.RatePerS))
 	}
 	sides := &page.Facts{}
 	sides.Add("A", describe(a))

@@ -2,7 +2,6 @@ package report
 
 import (
 	"cmp"
-	"fmt"
 
 	"rmq/internal/page"
 	"rmq/results"
@@ -51,6 +50,14 @@ func taken(s *results.CellSummary) string {
 	return got
 }
 
+// marked returns a figure of the cell, with a mark if it must not be used.
+func (v *cellView) marked(figure string) string {
+	if v.broken() {
+		return figure + " BROKEN"
+	}
+	return figure
+}
+
 // takenRate is like [taken], with the unit.
 func takenRate(s *results.CellSummary) string {
 	text := taken(s)
@@ -85,12 +92,7 @@ func (v *cellView) tail() string {
 func (r *Renderer) notSustained() (said []sentence) {
 	for _, v := range r.cells {
 		if s := v.unsustained(); s != nil {
-			text := fmt.Sprintf("%s, %s: not sustained: %s.", page.UpperFirst(v.Name), partWord(s.Part), s.NotTaken())
-			said = append(said, sentence{
-				Text:    text,
-				Trouble: true,
-				Link:    v.Anchor(),
-			})
+			said = append(said, trouble(v, "%s, %s: not sustained: %s.", page.UpperFirst(v.Name), partWord(s.Part), s.NotTaken()))
 		}
 	}
 	return said

@@ -163,10 +163,9 @@ func (g *grid) shadeCell(w *page.Web, v *cellView) {
 	}
 	if v.broken() {
 		class += " broken"
-		main += " BROKEN"
 	}
 
-	w.Printf(`<td class="%s" title="%s"><a href="#%s"><b>%s</b> `, class, v.any().Class.Means(), v.Anchor(), main)
+	w.Printf(`<td class="%s" title="%s"><a href="#%s"><b>%s</b> `, class, v.any().Class.Means(), v.Anchor(), v.marked(main))
 	w.Printf(`<small class="sub">%s</small><span>%s</span></a></td>`, v.spread(), second)
 }
 
@@ -216,15 +215,10 @@ func (v *cellView) spread() string {
 
 // heat is larger for a better cell, and 0 for one without a figure.
 func (v *cellView) heat() float64 {
-	switch {
-	case v.broken():
-		return 0
-	case v.Closed != nil:
-		return v.rate().Median
-	case v.p99().N == 0:
-		return 0
+	if v.Closed != nil {
+		return throughput.score(system{cell: v})
 	}
-	return 1 / v.p99().Median
+	return ofOwnCell("p99").score(system{cell: v})
 }
 
 // heatOf returns the shade of a cell among those that are ranked by the same figure.

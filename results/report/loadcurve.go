@@ -44,17 +44,12 @@ func (r *Renderer) loadCurves() []*loadCurve {
 
 // onlyCurves reports whether curves show all usable cells of the run, so that no matrix is needed.
 func (r *Renderer) onlyCurves() bool {
-	shown := map[*cellView]bool{}
+	shown := 0
 	for _, c := range r.loadCurves() {
-		for _, v := range c.points {
-			shown[v] = true
-		}
+		shown += len(c.points)
 	}
-	needsMatrix := func(v *cellView) bool {
-		broken := v.Open != nil && v.Open.OnlyInvalid
-		return v.ran() && !shown[v] && !broken
-	}
-	return len(shown) > 0 && !slices.ContainsFunc(r.cells, needsMatrix)
+	usable := filter(r.ran(), func(v *cellView) bool { return v.Open == nil || !v.Open.OnlyInvalid })
+	return shown > 0 && shown == len(usable)
 }
 
 // curveTable has a row for each rate of each curve.

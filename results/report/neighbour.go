@@ -59,21 +59,14 @@ func (r *Renderer) neighbourTable() *page.Block {
 		if n == nil {
 			continue
 		}
-		rate := taken(v.Closed)
-		if v.broken() {
-			rate += " BROKEN"
-		}
 		row := t.Row()
 		row.Left("setting", v.Name)
 		row.Left("durability", v.class())
-		row.Right("bulk msg/s", rate)
+		row.Right("bulk msg/s", v.marked(taken(v.Closed)))
 		if spread := countSpread(v.rate()); spread != "" {
 			row.Left("spread", spread)
 		}
 		neighbourColumns(row, n)
-	}
-	if t.Empty() {
-		return page.Group("")
 	}
 	return (&page.Block{Title: "A modest producer beside the bulk job", Lead: neighbourLead}).Add(t)
 }
@@ -90,8 +83,8 @@ func (v *cellView) addNeighbour(f *page.Facts) {
 func (r *Renderer) failedNeighbours() (said []sentence) {
 	for _, v := range r.cells {
 		if n := v.neighbour(); n != nil && n.Failed > 0 {
-			text := fmt.Sprintf("%s: %s sends of the modest producer failed, so its latency is not compared.", page.UpperFirst(v.Name), failedText(n))
-			said = append(said, sentence{Text: text, Trouble: true, Link: v.Anchor()})
+			const format = "%s: %s sends of the modest producer failed, so its latency is not compared."
+			said = append(said, trouble(v, format, page.UpperFirst(v.Name), failedText(n)))
 		}
 	}
 	return said

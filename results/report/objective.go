@@ -113,7 +113,7 @@ func (r *Renderer) missedObjectives() (said []sentence) {
 		if us := v.finalLatency(false); us > 0 {
 			text += "; at the lowest rate it was " + usText(us)
 		}
-		said = append(said, sentence{Text: text + ".", Trouble: true, Link: v.Anchor()})
+		said = append(said, trouble(v, "%s.", text))
 	}
 	return said
 }
@@ -125,8 +125,7 @@ func (r *Renderer) boundedSearches() (said []sentence) {
 	}
 	for _, v := range r.cells {
 		if slices.ContainsFunc(v.Runs.Reps, bounded) {
-			text := page.UpperFirst(v.Name) + ": a higher rate may keep the objective, but did not fit into --max-bytes."
-			said = append(said, sentence{Text: text, Trouble: true, Link: v.Anchor()})
+			said = append(said, trouble(v, "%s: a higher rate may keep the objective, but did not fit into --max-bytes.", page.UpperFirst(v.Name)))
 		}
 	}
 	return said

@@ -146,10 +146,6 @@ func (r *Renderer) History() []results.HistoryLine {
 
 // JSON writes manifest, summary, effects, verdicts and sentences as one object.
 func (r *Renderer) JSON(w io.Writer) error {
-	var said []string
-	for _, s := range r.sentences() {
-		said = append(said, s.Text)
-	}
 	return writeJSON(w, struct {
 		Schema     int                      `json:"schema"`
 		Manifest   *results.Manifest        `json:"manifest"`
@@ -161,7 +157,7 @@ func (r *Renderer) JSON(w io.Writer) error {
 	}{
 		Schema:     results.SchemaVersion,
 		Manifest:   r.run.Manifest,
-		Sentences:  said,
+		Sentences:  r.sentences(),
 		Summary:    r.sum,
 		Effects:    r.effects,
 		Verdicts:   r.decisions,
@@ -305,13 +301,12 @@ func (r *Renderer) name() string {
 	return page.Printable(r.run.Manifest.Label)
 }
 
-// status is the run's state in a word or two.
-func (r *Renderer) status() string {
-	m := r.run.Manifest
-	if m.Complete {
+// status is the state of a run in a word or two.
+func status(complete bool, reason string) string {
+	if complete {
 		return "complete"
 	}
-	return joined(": ", "INCOMPLETE", m.Reason)
+	return "INCOMPLETE: " + orUnknown(reason)
 }
 
 // interval prints "[143 .. 151]" with one format for both ends, or "(143 .. 151 of 3)" where it is only the range of
@@ -335,20 +330,9 @@ func p999Text(s *results.CellSummary) string {
 	return results.FormatPercentile(99.9, s.P999.Median, s.LeastN)
 }
 
-// limitText prints "91 % of group commit, 64 in flight".
+// limitText prints "91 % of group commit, 64 in flight". The part must have a limit.
 func limitText(s *results.CellSummary) string {
-	if s.Limit == nil {
-		return "no limit probed"
-	}
 	return results.FormatPercent(s.Limit.Fraction) + " of " + s.Limit.Label
-}
-
-// limitShare prints the share of the nearest limit that was used, or "n/a".
-func limitShare(s *results.CellSummary) string {
-	if s.Limit == nil {
-		return "n/a"
-	}
-	return results.FormatPercent(s.Limit.Fraction)
 }
 
 // optText prints an optional value with f, or "n/a".

@@ -87,7 +87,7 @@ func LinkBase(file, dir string) string {
 // answer returns the part of the page that every form has: what was measured, the verdicts, the figures, and the caveats.
 func (r *Renderer) answer(f page.Form, detailed bool) *page.Block {
 	if r.onlyFaults() {
-		return page.Titled(r.name(), page.Aside(r.status()), r.faultBlock(), r.verdictBlock(f, detailed), page.ListOf("- ", r.notes()))
+		return page.Titled(r.name(), page.Aside(status(r.run.Manifest.Complete, r.run.Manifest.Reason)), r.faultBlock(), r.verdictBlock(f, detailed), page.ListOf("- ", r.notes()))
 	}
 	works := page.Text{Text: r.works(), Class: "works"}
 	if r.anyBroken() {
@@ -218,10 +218,10 @@ func (r *Renderer) details(cells []page.Part, raw page.Links) []*page.Block {
 	return []*page.Block{
 		section("settings", "All settings", "", r.settingsTable()),
 		section("replicas", "Replicas", replicasLead, r.replicaTable()),
-		section("target", "Brokers and consumers", "", r.targetTable()),
+		section("target", "Consumers and buckets", "", r.consumerTable()),
 		section("effects", "Effects", effectsLead,
-			r.mainEffectTable(),
-			page.Folding("All ratios, latencies included", r.effectTable())),
+			r.effectTable(r.mainEffects()),
+			page.Folding("All ratios, latencies included", r.effectTable(r.effects))),
 		section("cells", "Each setting", "", cells...),
 		section("limits", "Limits of this machine", "", page.Plain(r.probeNote()), r.probeTable()),
 		section("checks", "Checks", checksLead, r.gateTable()),
@@ -280,7 +280,7 @@ func (r *Renderer) title() string {
 	if r.run.Manifest.Complete {
 		return r.name() + ": " + r.rounds()
 	}
-	return r.name() + ": " + r.rounds() + "   " + r.status()
+	return r.name() + ": " + r.rounds() + "   " + status(r.run.Manifest.Complete, r.run.Manifest.Reason)
 }
 
 // works returns the sentence on correctness, which holds whatever the figures are worth. It returns "" where nothing

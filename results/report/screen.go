@@ -45,10 +45,7 @@ func (v *cellView) addSpeed(f *page.Facts) {
 		if p.Cell.Driver == factor.Embedded && showLog {
 			rate += fmt.Sprintf(", %.0f MB/s of log", p.LogRate/1e6)
 		}
-		if v.broken() {
-			rate += " BROKEN"
-		}
-		f.Add("throughput", fmt.Sprintf("%s at full speed, %d in flight", rate, p.InFly))
+		f.Add("throughput", fmt.Sprintf("%s at full speed, %d in flight", v.marked(rate), p.InFly))
 		f.Add("", limited(p))
 		if p.Grade != results.GradeNotSustained {
 			f.Add("service time", v.whose()+percentiles(p))
@@ -89,13 +86,23 @@ func (v *cellView) addCost(f *page.Facts) {
 		optText(s.BytesPerM, results.FormatBytes),
 		optText(s.FlushesPerM, results.FormatCount)))
 	if s.TargetCPUSPerM != nil {
-		f.Add("brokers", fmt.Sprintf("%s of CPU and %s a message, %s of memory (%s without page cache)",
-			cpuText(s), callsText(s), bytesText(s.TargetRSS), bytesText(s.TargetRSSAnon)))
+		f.Add("brokers", fmt.Sprintf("%s of CPU and %s calls a message, %s of memory (%s without page cache)",
+			medianText(s, "cpu"), medianText(s, "syscalls"), bytesText(s.TargetRSS), bytesText(s.TargetRSSAnon)))
 	}
 	if q := s.Replication; q != nil {
 		f.Add("replicas", fmt.Sprintf("%d nodes; at most %s not synced and %s not copied; caught up %s after the end",
 			q.Nodes, bytesText(q.UnflushedMaxBytes), bytesText(q.LagMaxBytes), results.FormatUS(q.CatchUpS*1e6)))
 	}
+	for _, p := range v.parts() {
+		if p == s || p.Backlog != nil {
+			f.Items = append(f.Items, v.consumerFacts(p)...)
+		}
+	}
+}
+
+// consumerFacts describes the consumers and the bucket of one part.
+func (v *cellView) consumerFacts(s *results.CellSummary) []page.Fact {
+	var f page.Facts
 	if s.Bucket != nil {
 		f.Add("bucket", bucketText(s.Bucket))
 	}
@@ -103,14 +110,13 @@ func (v *cellView) addCost(f *page.Facts) {
 		f.Add("consumed", fmt.Sprintf("%s, p50 %s and p99 %s after the due time",
 			results.FormatRate(s.ConsumedPerS), usText(s.E2EP50), usText(s.E2EP99)))
 	}
-	for _, p := range v.parts() {
-		if p.Backlog != nil {
-			f.Add("backlog", backlogText(p))
-			if b := p.Backlog; b.P99DuringUS > 0 {
-				f.Add("", fmt.Sprintf("p99 of the %sproducers %s before it, %s meanwhile", v.whose(), usText(b.P99BeforeUS), usText(b.P99DuringUS)))
-			}
+	if b := s.Backlog; b != nil {
+		f.Add("backlog", backlogText(s))
+		if b.P99DuringUS > 0 {
+			f.Add("", fmt.Sprintf("p99 of the %sproducers %s before it, %s meanwhile", v.whose(), usText(b.P99BeforeUS), usText(b.P99DuringUS)))
 		}
 	}
+	return f.Items
 }
 
 // bucketText describes the requests that a bucket has cost.

@@ -15,27 +15,25 @@ import (
 type sentence = page.Item
 
 // sentences returns all findings: the cost of each setting, then outliers, then the reasons to doubt the numbers.
-func (r *Renderer) sentences() []sentence {
-	var ss []sentence
+func (r *Renderer) sentences() (said []string) {
 	advised := r
 	if d := r.durability(); d != nil {
 		advised = d.Renderer
 	}
 	for _, f := range advised.fields() {
 		for _, c := range f.choices() {
-			ss = append(ss, sentence{Text: f.sentence(c) + "."})
+			said = append(said, f.sentence(c)+".")
 		}
-		for _, text := range f.caveats() {
-			ss = append(ss, sentence{Text: text})
-		}
+		said = append(said, f.caveats()...)
 	}
 
 	for _, row := range slices.Concat(r.checkRows(), r.mainVerdicts()) {
-		ss = append(ss, sentence{Text: row.sentence()})
+		said = append(said, row.sentence())
 	}
-	ss = append(ss, r.tails()...)
-	ss = append(ss, r.probeTroubles()...)
-	return append(ss, r.troubles()...)
+	for _, s := range slices.Concat(r.tails(), r.probeTroubles(), r.troubles()) {
+		said = append(said, s.Text)
+	}
+	return said
 }
 
 // claims names the settings whose durability class nothing has checked; "" if there are none.
@@ -62,20 +60,17 @@ func (r *Renderer) claims() string {
 	return "Durability is claimed, not checked by this run: " + strings.Join(names, "; ") + "."
 }
 
+// trouble returns a finding that a reader must not miss. v is its cell, or nil.
+func trouble(v *cellView, format string, a ...any) sentence {
+	return sentence{Text: fmt.Sprintf(format, a...), Trouble: true, Link: v.Anchor()}
+}
+
 // troubles names the figures that are missing or must not be used.
 func (r *Renderer) troubles() []sentence {
 	var ss []sentence
-	add := func(v *cellView, format string, a ...any) {
-		ss = append(ss, sentence{
-			Text:    fmt.Sprintf(format, a...),
-			Trouble: true,
-			Link:    v.Anchor(),
-		})
-	}
-
 	m := r.run.Manifest
 	if !m.Complete {
-		add(nil, "The run is incomplete (%s): what is here was measured.", orUnknown(m.Reason))
+		ss = append(ss, trouble(nil, "The run is incomplete (%s): what is here was measured.", orUnknown(m.Reason)))
 	}
 	ss = append(ss, r.notSustained()...)
 	ss = append(ss, r.failedNeighbours()...)
@@ -84,31 +79,29 @@ func (r *Renderer) troubles() []sentence {
 
 	// Only the first broken measurements get a sentence each; the rest are counted.
 	broken := 0
-	for _, v := range r.cells {
-		for _, p := range v.parts() {
-			if p.Valid == p.Reps {
-				continue
-			}
-			broken++
-			if broken > brokenShown {
-				continue
-			}
-			which := "broken"
-			if p.Valid > 0 {
-				which = fmt.Sprintf("%d of %d rounds broken and left out", p.Reps-p.Valid, p.Reps)
-			}
-			add(v, "%s, %s: %s: %s.", page.UpperFirst(v.Name), partWord(p.Part), which, brokenText(p))
+	for v, p := range r.parts {
+		if p.Valid == p.Reps {
+			continue
 		}
+		broken++
+		if broken > brokenShown {
+			continue
+		}
+		which := "broken"
+		if p.Valid > 0 {
+			which = fmt.Sprintf("%d of %d rounds broken and left out", p.Reps-p.Valid, p.Reps)
+		}
+		ss = append(ss, trouble(v, "%s, %s: %s: %s.", page.UpperFirst(v.Name), partWord(p.Part), which, brokenText(p)))
 	}
 	if broken > brokenShown {
-		add(nil, "Also broken: %s. The report has them all.", count(broken-brokenShown, "more measurement"))
+		ss = append(ss, trouble(nil, "Also broken: %s. The report has them all.", count(broken-brokenShown, "more measurement")))
 	}
 
 	if text := r.claims(); text != "" {
-		add(nil, "%s", text)
+		ss = append(ss, trouble(nil, "%s", text))
 	}
 	for _, text := range r.run.Distortions() {
-		add(nil, "%s", text)
+		ss = append(ss, trouble(nil, "%s", text))
 	}
 	return ss
 }
@@ -171,20 +164,11 @@ func brokenText(p *results.CellSummary) string {
 // tails names the worst stall, and cells for which the device wrote much more than the log holds.
 func (r *Renderer) tails() []sentence {
 	var ss []sentence
-	var worst *cellView
-	for _, v := range r.cells {
-		if v.Open == nil || !v.Open.Comparable() || v.Open.Samples == 0 {
-			continue
-		}
-		if worst == nil || v.Open.Max > worst.Open.Max {
-			worst = v
-		}
-	}
-	if worst != nil {
+	timed := filter(r.cells, func(v *cellView) bool { return v.Open != nil && v.Open.Comparable() && v.Open.Samples > 0 })
+	if len(timed) > 0 {
+		worst := slices.MaxFunc(timed, func(a, b *cellView) int { return cmp.Compare(a.Open.Max, b.Open.Max) })
 		text := fmt.Sprintf("Highest latency: %s with %s", usText(worst.Open.Max), worst.Name)
-		if c := worstCause(worst.Open); c != "" {
-			text += "; cause: " + c
-		}
+		text = joined("; cause: ", text, worstCause(worst.Open))
 		ss = append(ss, sentence{Text: text + ".", Link: worst.Anchor()})
 	}
 

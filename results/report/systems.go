@@ -296,11 +296,6 @@ func (t *systemsTable) table() *page.Table {
 			continue
 		}
 
-		v := s.cell.any()
-		rate := taken(v)
-		if s.cell.broken() {
-			rate += " BROKEN"
-		}
 		share := "–"
 		switch {
 		case s.usable() && !s.ranked():
@@ -313,7 +308,7 @@ func (t *systemsTable) table() *page.Table {
 		if onlyLatency {
 			row.Right("msg/s", "–")
 		} else {
-			row.Right("msg/s", rate)
+			row.Right("msg/s", s.cell.marked(taken(s.cell.any())))
 			if fullSpeed {
 				row.Left("spread", s.cell.spread())
 			} else {
@@ -351,8 +346,8 @@ func (s system) detailColumns(row *page.Row) {
 	v := s.cell.any()
 	lat := s.cell.latencies()
 	if s.cell.Cell.Networked() {
-		row.Right("server CPU", cpuText(v))
-		row.Right("client CPU", optText(v.ClientCPUSPerM, results.FormatUS))
+		row.Right("server CPU", optText(v.TargetCPUSPerM, results.FormatUS)) // seconds for a million are microseconds for one
+		row.Right("client CPU", medianText(v, "client-cpu"))
 	} else {
 		row.Right("CPU with load", medianText(v, "total-cpu"))
 	}

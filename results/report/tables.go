@@ -66,19 +66,6 @@ func rank(g results.Grade) int {
 	return slices.Index(order, g)
 }
 
-// cpuText is the CPU time of the target's processes for one message.
-func cpuText(s *results.CellSummary) string {
-	// Seconds per million messages are microseconds per message.
-	return optText(s.TargetCPUSPerM, results.FormatUS)
-}
-
-// callsText prints how many reads and writes the target's processes made for one message.
-func callsText(s *results.CellSummary) string {
-	return optText(s.TargetCallsPerM, func(x float64) string {
-		return results.FormatSig3(x/1e6) + " calls"
-	})
-}
-
 // factorRow adds a row that begins with a column for each factor that varies, or with the name of the cell.
 func (r *Renderer) factorRow(t *page.Table, v *cellView) *page.Row {
 	row := t.Row()
@@ -106,30 +93,16 @@ func (r *Renderer) parts(yield func(*cellView, *results.CellSummary) bool) {
 	}
 }
 
-// targetTable shows the resources of the target's processes, and the latencies of consumers beside the load.
-func (r *Renderer) targetTable() *page.Table {
+// consumerTable shows the figures of the consumers and the bucket beside the load.
+func (r *Renderer) consumerTable() *page.Table {
 	t := &page.Table{}
 	for v, s := range r.parts {
-		if s.TargetCPUSPerM == nil && s.E2EP50 == 0 {
-			continue
-		}
-
-		row := r.factorRow(t, v)
-		row.Left("part", string(s.Part))
-		row.Right("CPU a message", cpuText(s))
-		row.Right("system calls", callsText(s))
-		row.Right("memory", bytesText(s.TargetRSS))
-		row.Right("without page cache", bytesText(s.TargetRSSAnon))
-		if s.E2EP50 > 0 {
-			row.Right("consumed", results.FormatRate(s.ConsumedPerS))
-			row.Right("to consumer p50", usText(s.E2EP50))
-			row.Right("p99", usText(s.E2EP99))
-		}
-		if s.Backlog != nil {
-			row.Left("backlog", backlogText(s))
-		}
-		if s.Bucket != nil {
-			row.Left("bucket", bucketText(s.Bucket))
+		if facts := v.consumerFacts(s); len(facts) > 0 {
+			row := r.factorRow(t, v)
+			row.Left("part", string(s.Part))
+			for _, f := range facts {
+				row.Left(f.Name, f.Value)
+			}
 		}
 	}
 	return t
@@ -158,63 +131,32 @@ func (r *Renderer) replicaTable() *page.Table {
 	return t
 }
 
-// changeText names the step of an effect.
-func changeText(e *results.Effect) string {
-	return phrase(e.Factor, e.To) + " instead of " + phrase(e.Factor, e.From)
+// mainEffects returns the effect of each step of a factor on the rate, over all settings of the others. It has none
+// where nothing was replicated, because the verdicts then give the same figures.
+func (r *Renderer) mainEffects() []*results.Effect {
+	if !slices.ContainsFunc(r.cells, func(v *cellView) bool { return v.Cell.Mode().Replicated() }) {
+		return nil
+	}
+	return filter(results.MainEffects(r.effects), func(e *results.Effect) bool { return e.Metric.Name == throughput.Name })
 }
 
-// mainEffectTable shows the effect of one step of a factor on the rate, over all settings of the others. It is empty
-// where nothing was replicated, because the verdicts then give the same figures.
-func (r *Renderer) mainEffectTable() *page.Table {
+// effectTable lists the effects that have a ratio.
+func (r *Renderer) effectTable(effects []*results.Effect) *page.Table {
 	t := &page.Table{}
-	replicated := func(v *cellView) bool {
-		return v.Cell.Mode().Replicated()
-	}
-	if !slices.ContainsFunc(r.cells, replicated) {
-		return t
-	}
-
-	for _, e := range results.MainEffects(r.effects) {
-		if e.Metric.Name != "tput" || e.Ratio.Verdict == results.NotComparable {
-			continue
-		}
+	for _, e := range filter(effects, func(e *results.Effect) bool { return e.Ratio.Verdict != results.NotComparable }) {
 		class := string(e.ToSide)
 		if !e.SameClass() {
-			class = fmt.Sprintf("%s for %s", e.ToSide, e.FromSide)
+			class += " for " + string(e.FromSide)
 		}
-
-		row := t.Row()
-		row.Left("change", changeText(e))
-		row.Left("durability", class)
-		row.Right("settings", fmt.Sprint(max(1, e.Cells)))
+		where := levelWords(r.byID[e.ToID].Cell, r.without(e.Factor))
 		if e.Cells > 0 {
-			row.Left("by setting", ratioText(e.Least)+" to "+ratioText(e.Most))
+			where = fmt.Sprintf("%s, ratios %.2f to %.2f", count(e.Cells, "setting"), e.Least, e.Most)
 		}
-		row.Left("verdict", ofRatio(e.Ratio, e.Metric).String())
-	}
-	return t
-}
 
-// sameClassFirst returns the effects that have a ratio: first those within a durability class, then the prices of
-// another class.
-func sameClassFirst(effects []*results.Effect) (sorted []*results.Effect) {
-	for _, same := range []bool{true, false} {
-		for _, e := range effects {
-			if e.SameClass() == same && e.Ratio.Verdict != results.NotComparable {
-				sorted = append(sorted, e)
-			}
-		}
-	}
-	return sorted
-}
-
-// effectTable lists every effect.
-func (r *Renderer) effectTable() *page.Table {
-	t := &page.Table{}
-	for _, e := range sameClassFirst(r.effects) {
 		row := t.Row()
-		row.Left("change", changeText(e))
-		row.Left("elsewhere", levelWords(r.byID[e.ToID].Cell, r.without(e.Factor)))
+		row.Left("change", phrase(e.Factor, e.To)+" instead of "+phrase(e.Factor, e.From))
+		row.Left("durability", class)
+		row.Left("with", where)
 		row.Left("metric", e.Metric.Title())
 		row.Left("verdict", ofRatio(e.Ratio, e.Metric).String())
 	}
@@ -240,6 +182,11 @@ func (r *Renderer) costTable() *page.Table {
 		res := typical(s).Part(s.Part).Resources
 		row.Right("peak RSS", bytesText(res.RSSMaxBytes))
 		row.Right("GC pause max", gcPauseText(v.Cell, res))
+		if s.TargetCPUSPerM != nil {
+			row.Right("system calls", optText(s.TargetCallsPerM, results.FormatCount))
+			row.Right("brokers' memory", bytesText(s.TargetRSS))
+			row.Right("without page cache", bytesText(s.TargetRSSAnon))
+		}
 	}
 	return t
 }

@@ -65,13 +65,10 @@ func (r *Report) writeRows() (t rows) {
 }
 
 func (r *Report) readRows() (t rows) {
+	catchUp, _ := results.MetricByName(results.MetricCatchUp) // it exists
 	for _, c := range r.all(reads, nil) {
-		var perS []float64
-		for _, rep := range c.Counted() {
-			perS = append(perS, cmp.Or(rep.Part(c.Part).Backlog, &results.Backlog{}).ConsumedPerS)
-		}
 		t.add("`"+c.Cell.Level("read")+"`", c.Cell.Level("topics"),
-			c.show(countWithSpread(results.EstimateOf(perS))),
+			c.show(countWithSpread(c.Estimate(catchUp))),
 			c.time(cmp.Or(c.Backlog, &results.Backlog{}).P99DuringUS))
 	}
 	return t

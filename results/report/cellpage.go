@@ -180,7 +180,7 @@ func (r *Renderer) figures(v *cellView) (*page.Facts, error) {
 		note := strings.TrimSpace(countSpread(s.Rate) + " with " + fmt.Sprint(s.InFly) + " in flight")
 		add("at full speed", results.FormatRate(s.Rate.Median), note)
 		if l := s.Limit; l != nil {
-			add("of the nearest limit", results.FormatPercent(l.Fraction), l.Label+": "+limitValue(l.Value, l.Unit))
+			add("of the nearest limit", results.FormatPercent(l.Fraction), l.Label+": "+results.FormatIn(l.Value, l.Unit))
 		} else {
 			add("of the nearest limit", "n/a", "no limit was probed")
 		}

@@ -64,7 +64,7 @@ func panelsOf(res *results.Result, rows []results.Row, others [][]results.Row) (
 	}
 	add := func(name, unit, limitAxis string, value reading) *plot {
 		p := &plot{
-			y:      axis{format: func(v float64) string { return limitValue(v, unit) }, binary: strings.HasPrefix(unit, "B")},
+			y:      axis{format: func(v float64) string { return results.FormatIn(v, unit) }, binary: strings.HasPrefix(unit, "B")},
 			height: 70,
 			lines:  []series{line(name, 0, value)},
 			limits: limitsOn(res, limitAxis),

@@ -78,15 +78,13 @@ func (r *Renderer) writeCSV(w io.Writer, first []string, write func(*csvFile, *r
 				f.number(name+"_"+unit, n, true)
 			}
 		}
-		for _, rep := range v.Runs.Reps {
-			for _, p := range rep.Parts() {
-				f.text("started", p.Started.UTC().Format(time.RFC3339))
-				f.text("run_of_setting", strconv.Itoa(rep.Block+1))
-				f.text("loop", string(p.Part))
-				f.text("grade", string(p.Grade))
-				if err := write(f, rep, p); err != nil {
-					return err
-				}
+		for rep, p := range v.Runs.Measurements {
+			f.text("started", p.Started.UTC().Format(time.RFC3339))
+			f.text("run_of_setting", strconv.Itoa(rep.Block+1))
+			f.text("loop", string(p.Part))
+			f.text("grade", string(p.Grade))
+			if err := write(f, rep, p); err != nil {
+				return err
 			}
 		}
 	}

@@ -20,12 +20,10 @@ func sumFaults(v *cellView) (sum faultSum) {
 	if v == nil {
 		return sum
 	}
-	for _, rep := range v.Runs.Reps {
-		for _, part := range rep.Parts() {
-			if part.Fault != nil {
-				sum.add(part.Fault)
-				sum.mayLose = sum.mayLose || !v.Cell.RulesOutLoss(part.Class)
-			}
+	for _, part := range v.Runs.Measurements {
+		if part.Fault != nil {
+			sum.add(part.Fault)
+			sum.mayLose = sum.mayLose || !v.Cell.RulesOutLoss(part.Class)
 		}
 	}
 	return sum

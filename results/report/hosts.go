@@ -20,7 +20,7 @@ func (r *Renderer) hostsBlock() *page.Block {
 		row.Left("file system", orDash(m.Env.Disk.FSType))
 		if m.Probe != nil {
 			if sync, ok := m.Probe.Find(results.LimitSync(results.StateWritten, 1)); ok {
-				row.Right("one fsync", limitValue(sync.Value, sync.Unit))
+				row.Right("one fsync", results.FormatIn(sync.Value, sync.Unit))
 			}
 		}
 	}
@@ -31,12 +31,10 @@ func (r *Renderer) hostsBlock() *page.Block {
 func (r *Renderer) mostCPU(m results.Machine) string {
 	most := -1.0
 	for _, v := range r.cells {
-		for _, rep := range v.Runs.Reps {
-			for _, part := range rep.Parts() {
-				for _, h := range part.Hosts {
-					if h.Name == m.Name && h.Role == m.Role && h.SpanS > 0 && h.CPUs > 0 {
-						most = max(most, h.OwnCPUS/h.SpanS/float64(h.CPUs))
-					}
+		for _, part := range v.Runs.Measurements {
+			for _, h := range part.Hosts {
+				if h.Name == m.Name && h.Role == m.Role && h.SpanS > 0 && h.CPUs > 0 {
+					most = max(most, h.OwnCPUS/h.SpanS/float64(h.CPUs))
 				}
 			}
 		}

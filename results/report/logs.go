@@ -29,12 +29,10 @@ func (v *cellView) builds() string {
 func (v *cellView) afterKill() string {
 	text := "not tested"
 	most := int64(-1)
-	for _, rep := range v.Runs.Reps {
-		for _, p := range rep.Parts() {
-			if k := p.AfterKill; k != nil && k.Acked > 0 && k.Lost+k.Unread > most {
-				most = k.Lost + k.Unread
-				text = fmt.Sprintf("lost %d of %s", most, results.FormatCount(float64(k.Acked)))
-			}
+	for _, p := range v.Runs.Measurements {
+		if k := p.AfterKill; k != nil && k.Acked > 0 && k.Lost+k.Unread > most {
+			most = k.Lost + k.Unread
+			text = fmt.Sprintf("lost %d of %s", most, results.FormatCount(float64(k.Acked)))
 		}
 	}
 	return text

@@ -293,21 +293,19 @@ func (r *Renderer) works() string {
 	cells := 0      // that stored messages
 	for _, v := range r.cells {
 		stored := false
-		for _, rep := range v.Runs.Reps {
-			for _, part := range rep.Parts() {
-				full = full || part.DiskFull()
-				if part.EarlyAcks() {
-					early++
-				}
-				if part.Verify == nil {
-					continue
-				}
-				stored = true
-				// Messages that retention had removed were not read back.
-				acked += part.Verify.Acked - part.Verify.Expired
-				if !part.Verify.OK() {
-					bad++
-				}
+		for _, part := range v.Runs.Measurements {
+			full = full || part.DiskFull()
+			if part.EarlyAcks() {
+				early++
+			}
+			if part.Verify == nil {
+				continue
+			}
+			stored = true
+			// Messages that retention had removed were not read back.
+			acked += part.Verify.Acked - part.Verify.Expired
+			if !part.Verify.OK() {
+				bad++
 			}
 		}
 		if stored {

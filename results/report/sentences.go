@@ -111,7 +111,7 @@ func (r *Renderer) probeTroubles() (ss []sentence) {
 	add := func(format string, a ...any) { ss = append(ss, sentence{Text: fmt.Sprintf(format, a...)}) }
 	if d, ok := worstDrift(r.run.Probe.Drifts()); ok {
 		add("The machine changed during the run: %s, %s before it and %s after it.",
-			results.LimitTitle(d.Name), limitValue(d.Start, d.Unit), limitValue(d.End, d.Unit))
+			results.LimitTitle(d.Name), results.FormatIn(d.Start, d.Unit), results.FormatIn(d.End, d.Unit))
 	}
 	unreliable := func(s *results.CellSummary) bool { return s.Unreliable }
 	if slices.ContainsFunc(r.sum.Cells, unreliable) {
@@ -211,23 +211,6 @@ func partWord(p results.Part) string {
 		return "open loop"
 	}
 	return "closed loop"
-}
-
-// limitValue prints the value of a probed limit in its unit; see [results.Limit].
-func limitValue(v float64, unit string) string {
-	switch unit {
-	case "us":
-		return results.FormatUS(v)
-	case "B/s":
-		return results.FormatBytes(v) + "/s"
-	case "B":
-		return results.FormatBytes(v)
-	case "msg/s":
-		return results.FormatRate(v)
-	case "1/s":
-		return results.FormatCount(v) + "/s"
-	}
-	return strings.TrimSpace(results.FormatCount(v) + " " + unit)
 }
 
 // joined joins the texts that are not empty.

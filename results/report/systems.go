@@ -44,10 +44,8 @@ func (r *Renderer) comparesSystems() bool {
 
 // target returns the system that a cell measured; nil for rmq.
 func (v *cellView) target() *results.Target {
-	for _, rep := range v.Runs.Reps {
-		for _, p := range rep.Parts() {
-			return p.Target
-		}
+	for _, p := range v.Runs.Measurements {
+		return p.Target
 	}
 	return nil
 }
@@ -419,12 +417,10 @@ func (t *systemsTable) remarks() []string {
 // was promised.
 func (v *cellView) perFlush() string {
 	var acked, flushes float64
-	for _, rep := range v.Runs.Reps {
-		for _, p := range rep.Parts() {
-			if p.Part == v.any().Part && p.Resources.DevFlushes != nil {
-				acked += float64(p.Counts.Acked)
-				flushes += p.OverMeasured(float64(*p.Resources.DevFlushes))
-			}
+	for _, p := range v.Runs.Measurements {
+		if p.Part == v.any().Part && p.Resources.DevFlushes != nil {
+			acked += float64(p.Counts.Acked)
+			flushes += p.OverMeasured(float64(*p.Resources.DevFlushes))
 		}
 	}
 	if v.Cell.Flush != "sync" || flushes == 0 {

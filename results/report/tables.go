@@ -249,7 +249,7 @@ func (r *Renderer) probeTable() *page.Table {
 		row := t.Row()
 		row.Left("limit", l.Name)
 		row.Left("what", results.LimitTitle(l.Name))
-		row.Right("value", limitValue(l.Value, l.Unit))
+		row.Right("value", results.FormatIn(l.Value, l.Unit))
 		row.Right("p50", usText(l.P50))
 		row.Right("p99", usText(l.P99))
 		if d, ok := drift[l.Name]; ok {

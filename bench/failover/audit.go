@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"strconv"
 	"sync"
 	"sync/atomic"
 
@@ -58,20 +57,6 @@ func ends(
 		}
 	}
 	return out, nil
-}
-
-// logMin returns the position at which the log of the broker at addr begins.
-func logMin(ctx context.Context, net *remoting.Client, addr string) (int64, error) {
-	info, err := wire.RuntimeInfo(ctx, net, addr)
-	if err != nil {
-		return 0, err
-	}
-	v := info["commitLogMinOffset"]
-	at, err := strconv.ParseInt(v, 10, 64)
-	if err != nil {
-		return 0, fmt.Errorf("%s says that its log begins at %q: that is no number", addr, v)
-	}
-	return at, nil
 }
 
 // readers is the number of connections that read queues back in parallel.

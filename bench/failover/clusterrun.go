@@ -14,7 +14,9 @@ import (
 	"rmq/bench/driver/wire"
 	"rmq/bench/internal/stream"
 	"rmq/internal/host"
+	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/ledger"
+	"rmq/internal/lab/repeat"
 	"rmq/internal/lab/running"
 	"rmq/internal/run"
 	"rmq/remoting"
@@ -96,7 +98,7 @@ func (r *failoverRun) begin(ctx context.Context, with rig) (_ *clusterRun, err e
 	if err != nil {
 		return nil, err
 	}
-	if e.logFrom, err = logMin(ctx, e.net, addr); err != nil {
+	if e.logFrom, _, err = cluster.LogSpan(ctx, e.net, addr); err != nil {
 		return nil, err
 	}
 	e.from, err = ends(ctx, e.net, addr, e.topics, r.o.Queues)
@@ -132,17 +134,12 @@ func (e *clusterRun) makeTopics(ctx context.Context) error {
 
 	last := e.topics[len(e.topics)-1]
 	find := byRoute(e.net, e.t.NameServer(), last)
-	end := time.Now().Add(patience)
-	for len(find(ctx)) == 0 {
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
+	return repeat.Until(ctx, patience, 20*time.Millisecond, func() error {
+		if len(find(ctx)) == 0 {
+			return fmt.Errorf("the NameServer has no route of %s", last)
 		}
-		if time.Now().After(end) {
-			return fmt.Errorf("the NameServer has no route of %s after %v", last, patience)
-		}
-		run.Sleep(ctx, 20*time.Millisecond, nil)
-	}
-	return nil
+		return nil
+	})
 }
 
 // makeTopic creates one topic. It is idempotent.
@@ -259,8 +256,7 @@ func (e *clusterRun) fill(ctx context.Context) error {
 	left := e.r.o.Log / size
 
 	// Retry for a while after an error: the leader may be changing.
-	end := time.Now().Add(patience)
-	for {
+	return repeat.Until(ctx, patience, 100*time.Millisecond, func() error {
 		full := func(acked int64) bool {
 			return acked >= left
 		}
@@ -269,11 +265,8 @@ func (e *clusterRun) fill(ctx context.Context) error {
 		if left <= 0 {
 			return nil
 		}
-		if ctx.Err() != nil || err == nil || time.Now().After(end) {
-			return err
-		}
-		run.Sleep(ctx, 100*time.Millisecond, nil)
-	}
+		return err
+	})
 }
 
 // calibrate sets the load of the run and divides it among the clients. If the load is a share, calibrate first
@@ -395,8 +388,8 @@ const calibrating = 16
 // runID returns the id in a stream's bodies, which is unique within the run.
 func (e *clusterRun) runID(number int) uint64 {
 	seed := uint64(e.r.o.Seed)
-	cluster := uint64(e.r.made)
-	return seed<<32 | cluster<<8 | uint64(number) | 1<<62
+	made := uint64(e.r.made)
+	return seed<<32 | made<<8 | uint64(number) | 1<<62
 }
 
 // clock returns the nanoseconds since the cluster was started.
@@ -541,7 +534,7 @@ func (e *clusterRun) readAll(ctx context.Context) error {
 	}
 
 	// Check the start of the log after reading, so that it covers everything that retention removed meanwhile.
-	logFrom, err := logMin(ctx, e.net, addr)
+	logFrom, _, err := cluster.LogSpan(ctx, e.net, addr)
 	if err != nil {
 		return err
 	}

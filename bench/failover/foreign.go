@@ -5,15 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"strconv"
 	"syscall"
 	"time"
 
 	"rmq/bench/driver/wire"
 	"rmq/internal/host"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/repeat"
 	"rmq/internal/lab/running"
-	"rmq/internal/run"
 	"rmq/remoting"
 	"rmq/results"
 )
@@ -82,24 +81,14 @@ func (t *foreign) Nodes() []string { return t.nodes }
 
 // Leader implements [Target]. It waits for a node with id 0 whose process is listening.
 func (t *foreign) Leader(ctx context.Context) (id, addr string, err error) {
-	why := ""
-	end := time.Now().Add(patience)
-	for time.Now().Before(end) {
-		if ctx.Err() != nil {
-			return "", "", context.Cause(ctx)
-		}
+	err = repeat.Until(ctx, patience, 20*time.Millisecond, func() error {
 		brokers, err := t.brokers(ctx)
-		switch addr := brokers[0]; {
-		case err != nil:
-			why = err.Error()
-		case addr == "" || wire.Listener(addr) == 0:
-			why = fmt.Sprintf("the NameServer says %v", brokers)
-		default:
-			return addr, addr, nil
+		if addr = brokers[0]; err == nil && wire.Listener(addr) == 0 {
+			return fmt.Errorf("no node leads: the NameServer lists %v", brokers)
 		}
-		run.Sleep(ctx, 20*time.Millisecond, nil)
-	}
-	return "", "", fmt.Errorf("waited %v for a leader: %s", patience, why)
+		return err
+	})
+	return addr, addr, err
 }
 
 func (t *foreign) Log(ctx context.Context) int64 {
@@ -107,13 +96,8 @@ func (t *foreign) Log(ctx context.Context) int64 {
 	if err != nil {
 		return 0
 	}
-	info, err := wire.RuntimeInfo(ctx, t.net, addr)
-	if err != nil {
-		return 0
-	}
-	low, _ := strconv.ParseInt(info["commitLogMinOffset"], 10, 64) // 0 if absent
-	high, _ := strconv.ParseInt(info["commitLogMaxOffset"], 10, 64)
-	return high - low
+	first, last, _ := cluster.LogSpan(ctx, t.net, addr) // 0 after an error
+	return last - first
 }
 
 func (t *foreign) Strike(ctx context.Context, event string) (began time.Time, err error) {
@@ -154,39 +138,25 @@ func (t *foreign) Heal(ctx context.Context) error {
 		}
 	}
 
-	end := time.Now().Add(2 * patience)
-	for {
+	return repeat.Until(ctx, 2*patience, 50*time.Millisecond, func() error {
 		brokers, err := t.brokers(ctx)
-		complete := len(brokers) >= len(t.nodes) && brokers[0] != ""
-		if err == nil && complete {
-			return nil
+		if err == nil && (len(brokers) < len(t.nodes) || brokers[0] == "") {
+			return fmt.Errorf("%d of %d nodes are known", len(brokers), len(t.nodes))
 		}
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		if time.Now().After(end) {
-			late := fmt.Errorf("%d of %d nodes are known after %v", len(brokers), len(t.nodes), 2*patience)
-			return errors.Join(late, err)
-		}
-		run.Sleep(ctx, 50*time.Millisecond, nil)
-	}
+		return err
+	})
 }
 
 // startAgain starts the process that an event has ended.
 func (t *foreign) startAgain(ctx context.Context) error {
-	end := time.Now().Add(patience)
-	for t.struck.Running() {
-		if time.Now().After(end) || ctx.Err() != nil {
-			return fmt.Errorf("process %d has not ended after %v", t.struck.PID, patience)
+	err := repeat.Until(ctx, patience, 10*time.Millisecond, func() error {
+		if t.struck.Running() {
+			return fmt.Errorf("process %d has not ended", t.struck.PID)
 		}
-		run.Sleep(ctx, 10*time.Millisecond, nil)
-	}
-	log := filepath.Join(t.dir, "target.log")
-	if err := t.struck.StartAgain(ctx, log); err != nil {
-		return err
-	}
-	t.ended = false
-	return nil
+		return repeat.Final(t.struck.StartAgain(ctx, filepath.Join(t.dir, "target.log")))
+	})
+	t.ended = err != nil
+	return err
 }
 
 // Stop implements [Target]. It leaves the cluster running with all its nodes, even if the run was interrupted during

@@ -11,6 +11,7 @@ import (
 
 	"rmq/bench"
 	"rmq/engine"
+	"rmq/internal/lab/repeat"
 	"rmq/internal/sendtime"
 	"rmq/internal/sendtime/storeevents"
 	"rmq/replication"
@@ -153,7 +154,7 @@ func (c *copies) openGroup(ctx context.Context, dir string, o engine.Options) er
 
 // inSync waits until a node leads and the others are connected and in sync.
 func (c *copies) inSync(ctx context.Context) error {
-	return c.await(ctx, "replicas in sync", func() (bool, string) {
+	return repeat.Until(ctx, replicaTimeout, replicaPoll, func() error {
 		for _, n := range c.nodes {
 			s := n.Status()
 			if s.Role != replication.Leader {
@@ -166,44 +167,28 @@ func (c *copies) inSync(ctx context.Context) error {
 					have++
 				}
 			}
-			want := len(c.nodes) - 1
-			return have == want, fmt.Sprintf("%d of %d are in sync: %+v", have, want, s.Peers)
+			if want := len(c.nodes) - 1; have != want {
+				return fmt.Errorf("%d of %d replicas are in sync: %+v", have, want, s.Peers)
+			}
+			return nil
 		}
-		return false, "no node leads"
+		return errors.New("no node leads")
 	})
 }
 
 // caughtUp waits until every replica holds what the leader has written by now.
 func (c *copies) caughtUp(ctx context.Context) error {
 	end := c.lead.Status().Written
-	return c.await(ctx, "replicas to catch up", func() (bool, string) {
+	return repeat.Until(ctx, replicaTimeout, replicaPoll, func() error {
 		s := c.lead.Status()
 		behind := slices.ContainsFunc(s.Peers, func(p replication.Peer) bool {
 			return p.Written < end
 		})
-		connected := len(s.Peers) == len(c.nodes)-1
-		return !behind && connected, fmt.Sprintf("they hold %+v of %d", s.Peers, end)
+		if behind || len(s.Peers) != len(c.nodes)-1 {
+			return fmt.Errorf("the replicas hold %+v of %d", s.Peers, end)
+		}
+		return nil
 	})
-}
-
-// await polls ask until it returns true, for at most replicaTimeout.
-func (c *copies) await(ctx context.Context, what string, ask func() (ok bool, why string)) error {
-	tick := time.NewTicker(replicaPoll)
-	defer tick.Stop()
-	for end := time.Now().Add(replicaTimeout); ; {
-		ok, why := ask()
-		if ok {
-			return nil
-		}
-		if time.Now().After(end) {
-			return fmt.Errorf("waited %v for %s: %s", replicaTimeout, what, why)
-		}
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-tick.C:
-		}
-	}
 }
 
 // count returns the progress of the nodes. The bytes that this process writes cannot be split by node.

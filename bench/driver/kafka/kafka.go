@@ -19,6 +19,7 @@ import (
 	"rmq/bench/driver/peer"
 	"rmq/internal/factor"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/repeat"
 	"rmq/results"
 )
 
@@ -252,19 +253,14 @@ func (k *client) MakeTopics(ctx context.Context, topics []string) error {
 // a topic that stays unknown.
 func (k *client) served(ctx context.Context, topics []string) error {
 	const patience = 2 * time.Minute
-	for end := time.Now().Add(patience); ; {
+	return repeat.Until(ctx, patience, 100*time.Millisecond, func() error {
 		ends, err := kadm.NewClient(k.admin).ListEndOffsets(ctx, topics...)
 		err = cmp.Or(err, ends.Error())
 		if err == nil && len(ends) < len(topics) {
 			err = fmt.Errorf("the brokers have %d of %d new topics", len(ends), len(topics))
 		}
-		if err == nil || time.Now().After(end) {
-			return err
-		}
-		if err := cluster.Pause(ctx, 100*time.Millisecond); err != nil {
-			return err
-		}
-	}
+		return err
+	})
 }
 
 func (k *client) Leader(ctx context.Context, topic string) (string, error) {

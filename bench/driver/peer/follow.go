@@ -2,12 +2,13 @@ package peer
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
 
 	"rmq/bench"
-	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/repeat"
 	"rmq/internal/run"
 )
 
@@ -102,24 +103,18 @@ func (c *consumers) caughtUp(ctx context.Context, n int64) error {
 		return nil
 	}
 	for group := range c.got {
-		last := int64(-1)
-		since := time.Now()
-		for {
+		err := repeat.UntilStalled(ctx, followRest, 5*time.Millisecond, func() error {
 			have := c.got[group].Load()
-			if have != last {
-				last = have
-				since = time.Now()
+			switch {
+			case have >= n:
+				return nil
+			case c.g.Context().Err() != nil: // a consumer that fails ends all of them
+				return repeat.Final(c.g.Wait())
 			}
-			if have >= n || time.Since(since) > followRest {
-				break
-			}
-			// A consumer that fails ends all of them.
-			if c.g.Context().Err() != nil {
-				return c.g.Wait()
-			}
-			if err := cluster.Pause(ctx, 5*time.Millisecond); err != nil {
-				return err
-			}
+			return fmt.Errorf("%d of %d messages", have, n)
+		})
+		if err != nil && !errors.Is(err, repeat.ErrGaveUp) {
+			return err
 		}
 	}
 	return nil

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/repeat"
 	"rmq/results"
 )
 
@@ -14,25 +14,16 @@ import (
 // first, also after it was frozen. again fails after patience, and at once when a process has ended. An external
 // cluster, for which s is nil, gets one try.
 func (s *Server) again(ctx context.Context, patience time.Duration, try func() error) error {
-	for end := time.Now().Add(patience); ; {
-		err := try()
-		switch {
-		case err == nil:
-			return nil
-		case ctx.Err() != nil:
-			return context.Cause(ctx)
-		case s == nil || len(s.processes) == 0 || time.Now().After(end):
-			return err
-		}
-		for _, p := range s.processes {
-			if !p.Running() {
-				return fmt.Errorf("%s has ended: %s", p.Name, p.LastLines())
-			}
-		}
-		if err := cluster.Pause(ctx, 100*time.Millisecond); err != nil {
-			return err
-		}
+	if s == nil || len(s.processes) == 0 {
+		return try()
 	}
+	return repeat.Until(ctx, patience, 100*time.Millisecond, func() error {
+		err := try()
+		if gone := ended(s.processes); err != nil && gone != nil {
+			return repeat.Final(gone)
+		}
+		return err
+	})
 }
 
 // join connects with the servers at addr and makes the topics.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
-	"slices"
 	"strconv"
 	"time"
 
@@ -85,8 +84,8 @@ func (d *Driver) runTool(ctx context.Context, tool *Tool, c bench.Config, dur ti
 		if err := cluster.Pause(ctx, countEvery); err != nil {
 			return 0, err
 		}
-		if i := slices.IndexFunc(running, func(p *cluster.Process) bool { return !p.Running() }); i >= 0 {
-			return 0, fmt.Errorf("it has ended: %s", running[i].LastLines())
+		if err := ended(running); err != nil {
+			return 0, err
 		}
 		n, err := s.client.(Counting).Stored(ctx, c.Topics[0])
 		switch {

@@ -130,15 +130,21 @@ func (s *Server) Java(ctx context.Context, heap string, args ...string) *exec.Cm
 
 // signal sends sig to every process. It fails if one has ended.
 func (s *Server) signal(sig syscall.Signal) error {
-	var errs []error
+	errs := []error{ended(s.processes)}
 	for _, p := range s.processes {
-		if !p.Running() {
-			errs = append(errs, fmt.Errorf("%s has ended: %s", p.Name, p.LastLines()))
-			continue
-		}
 		errs = append(errs, p.Signal(sig))
 	}
 	return errors.Join(errs...)
+}
+
+// ended returns an error with the last lines of the first process that has ended, if one has.
+func ended(processes []*cluster.Process) error {
+	for _, p := range processes {
+		if !p.Running() {
+			return fmt.Errorf("%s has ended: %s", p.Name, p.LastLines())
+		}
+	}
+	return nil
 }
 
 // diskUsage returns the space that the files below a directory take, without their holes.

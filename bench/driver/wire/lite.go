@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"rmq/bench"
-	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/repeat"
 )
 
 // attributes returns the attributes with which the topics of the cell are made.
@@ -35,25 +35,21 @@ func (s *session) Indexed(ctx context.Context) error {
 		return err
 	}
 
-	for end := time.Now().Add(openTimeout); ; {
+	return repeat.Until(ctx, openTimeout, 5*time.Millisecond, func() error {
 		table, err := RuntimeInfo(ctx, s.client, leader.Addr)
 		if err != nil {
-			return err
+			return repeat.Final(err)
 		}
 		topics := table["liteTopics"]
 		behind := table["liteIndexBehind"]
 		switch {
 		case behind == "":
-			return fmt.Errorf("the broker at %s has no lite topics: use --topic-kind=ordinary", leader.Addr)
+			return repeat.Final(fmt.Errorf("the broker at %s has no lite topics: use --topic-kind=ordinary", leader.Addr))
 		case behind == "0" && topics == fmt.Sprint(s.cell.Cell.Topics):
 			return nil
 		case behind == "0":
-			return fmt.Errorf("the broker has %s lite topics, and %d got messages", topics, s.cell.Cell.Topics)
-		case time.Now().After(end):
-			return fmt.Errorf("the index of lite topics lacks %s messages after %v", behind, openTimeout)
+			return repeat.Final(fmt.Errorf("the broker has %s lite topics, and %d got messages", topics, s.cell.Cell.Topics))
 		}
-		if err := cluster.Pause(ctx, 5*time.Millisecond); err != nil {
-			return err
-		}
-	}
+		return fmt.Errorf("the index of lite topics lacks %s messages", behind)
+	})
 }

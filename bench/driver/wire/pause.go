@@ -2,13 +2,14 @@ package wire
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"syscall"
 	"time"
 
 	"rmq/internal/factor"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/repeat"
+	"rmq/internal/run"
 )
 
 // wakeTimeout bounds how long a cluster that was paused may take until it has a master and makes topics.
@@ -44,18 +45,8 @@ func (s *session) find(ctx context.Context) (err error) {
 		return once()
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, wakeTimeout)
-	defer cancel()
-	wait := afterPause
-	if s.driver.KeepsRoles {
-		wait = 0
+	if !s.driver.KeepsRoles {
+		run.Sleep(ctx, afterPause, nil)
 	}
-	for ; ; wait = time.Second {
-		if end := cluster.Pause(ctx, wait); end != nil {
-			return errors.Join(end, err)
-		}
-		if err = once(); err == nil {
-			return nil
-		}
-	}
+	return repeat.Until(ctx, wakeTimeout, time.Second, once)
 }

@@ -11,6 +11,7 @@ import (
 	"rmq/bench"
 	product "rmq/client"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/repeat"
 	"rmq/internal/run"
 	"rmq/message"
 	"rmq/remoting"
@@ -350,7 +351,7 @@ func (t *tail) passed(ctx context.Context, n int64) error {
 		}
 		return sum >= n*int64(len(t.consumed)), fmt.Sprintf("consumers have passed %d messages", sum)
 	})
-	if errors.Is(err, errStalled) {
+	if errors.Is(err, repeat.ErrGaveUp) {
 		return nil
 	}
 	return err
@@ -377,30 +378,18 @@ func (t *tail) atEnds(ctx context.Context) (err error) {
 	return err
 }
 
-var errStalled = errors.New("no progress")
-
 // await polls ask until it returns true. It fails if a consumer fails, or if why stays the same for openTimeout.
 func (t *tail) await(ctx context.Context, ask func() (ok bool, why string)) error {
-	last := ""
-	for end := time.Now().Add(openTimeout); ; {
+	return repeat.UntilStalled(ctx, openTimeout, 5*time.Millisecond, func() error {
 		ok, why := ask()
-		if why != last {
-			last = why
-			end = time.Now().Add(openTimeout)
-		}
 		if ok {
 			return nil
 		}
 		if err := t.failed.Load(); err != nil {
-			return *err
+			return repeat.Final(*err)
 		}
-		if time.Now().After(end) {
-			return fmt.Errorf("%s: %w for %v", why, errStalled, openTimeout)
-		}
-		if err := cluster.Pause(ctx, 5*time.Millisecond); err != nil {
-			return err
-		}
-	}
+		return errors.New(why)
+	})
 }
 
 // QueueEnd is the offset after the last message of a queue.

@@ -14,6 +14,7 @@ import (
 
 	"rmq/bench"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/repeat"
 	"rmq/internal/lab/seaweed"
 	"rmq/internal/run"
 	"rmq/results"
@@ -127,25 +128,11 @@ func bucketOf(table map[string]string) *results.Bucket {
 // awaitCold returns when the disk has only the end of the backlog. It waits for as long as that comes nearer.
 func (s *session) awaitCold(ctx context.Context) error {
 	const patience = 3 * time.Minute // the last object is cut after a minute
-	var least int64
-	for end := time.Now().Add(patience); ; {
-		table, err := RuntimeInfo(ctx, s.client, s.cluster.brokers[0])
-		if err != nil {
-			return err
+	return repeat.UntilStalled(ctx, patience, 100*time.Millisecond, func() error {
+		first, last, err := cluster.LogSpan(ctx, s.client, s.cluster.brokers[0])
+		if err != nil || last-first <= 4*coldSegment {
+			return repeat.Final(err)
 		}
-		first, _ := strconv.ParseInt(table["commitLogMinOffset"], 10, 64) // both are always there
-		last, _ := strconv.ParseInt(table["commitLogMaxOffset"], 10, 64)
-		switch {
-		case last-first <= 4*coldSegment:
-			return nil
-		case first > least:
-			least = first
-			end = time.Now().Add(patience)
-		case time.Now().After(end):
-			return fmt.Errorf("%s of the backlog are still on the disk after %v", results.FormatSize(last-first), patience)
-		}
-		if err := cluster.Pause(ctx, 100*time.Millisecond); err != nil {
-			return err
-		}
-	}
+		return fmt.Errorf("the disk still has the backlog from position %d on", first)
+	})
 }

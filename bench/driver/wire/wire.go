@@ -19,7 +19,7 @@ import (
 	"rmq/internal/factor"
 	"rmq/internal/host"
 	"rmq/internal/lab/builds"
-	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/repeat"
 	"rmq/internal/lab/running"
 	"rmq/internal/run"
 	"rmq/remoting"
@@ -246,22 +246,19 @@ func (s *session) Abilities() bench.SessionAbilities {
 func (s *session) makeTopics(ctx context.Context) error {
 	began := time.Now()
 	for _, addr := range s.cluster.brokers {
-		route := s.lead.route.Load()
-		err := s.makeTopicsAt(ctx, addr)
-
-		// The leader may have changed: look it up and try again.
-		end := time.Now().Add(openTimeout)
-		for err != nil && s.follows() && time.Now().Before(end) {
-			if cluster.Pause(ctx, 100*time.Millisecond) != nil {
-				break
+		err := repeat.Until(ctx, openTimeout, 100*time.Millisecond, func() error {
+			if !s.follows() {
+				return repeat.Final(s.makeTopicsAt(ctx, addr))
 			}
-			s.lead.lose(route)
-			var lerr error
-			if addr, route, lerr = s.leader(ctx); lerr != nil {
-				return errors.Join(err, lerr)
+			leader, route, err := s.leader(ctx)
+			if err != nil {
+				return repeat.Final(err)
 			}
-			err = s.makeTopicsAt(ctx, addr)
-		}
+			if err = s.makeTopicsAt(ctx, leader); err != nil {
+				s.lead.lose(route) // the leader may have changed
+			}
+			return err
+		})
 		if err != nil {
 			return err
 		}
@@ -450,26 +447,22 @@ func (s *session) Sync(ctx context.Context) error {
 		}
 	}
 
-	for end := time.Now().Add(openTimeout); ; {
-		left := false
+	err := repeat.Until(ctx, openTimeout, 20*time.Millisecond, func() error {
 		for _, addr := range brokers {
 			table, err := RuntimeInfo(ctx, s.client, addr)
 			if err != nil {
-				return err
+				return repeat.Final(err)
 			}
-			rest := table["remainHowManyDataToFlush"]
-			left = left || !nothingLeft(rest) && !fewPages(rest)
+			if rest := table["remainHowManyDataToFlush"]; !fewPages(rest) {
+				return fmt.Errorf("%s has %s left to flush", addr, rest)
+			}
 		}
-		if !left {
-			return s.tail.Load().caughtUp(ctx, s.acked.Load())
-		}
-		if time.Now().After(end) {
-			return fmt.Errorf("not everything was flushed within %v", openTimeout)
-		}
-		if err := cluster.Pause(ctx, 20*time.Millisecond); err != nil {
-			return err
-		}
+		return nil
+	})
+	if err != nil {
+		return err
 	}
+	return s.tail.Load().caughtUp(ctx, s.acked.Load())
 }
 
 // CaughtUp waits for the replicas. For an external cluster it polls GET_BROKER_HA_STATUS.
@@ -484,17 +477,18 @@ func (s *session) CaughtUp(ctx context.Context) error {
 	}
 
 	least := int64(math.MaxInt64)
-	for end := time.Now().Add(openTimeout); ; {
+	var closest error
+	return repeat.UntilStalled(ctx, openTimeout, 5*time.Millisecond, func() error {
 		var behind []string
 		var lags int64
 		for _, addr := range s.cluster.brokers {
 			var info protocol.HARuntimeInfo
 			req := protocol.NewRequest(protocol.RequestGetBrokerHAStatus)
 			if err := Ask(ctx, s.client, addr, req, &info); err != nil {
-				return fmt.Errorf("how far the slaves are: %w", err)
+				return repeat.Final(fmt.Errorf("how far the slaves are: %w", err))
 			}
 			if len(info.HAConnectionInfo) == 0 {
-				return fmt.Errorf("--repl=%s and no slave is connected to %s", s.cell.Cell.Repl, addr)
+				return repeat.Final(fmt.Errorf("--repl=%s and no slave is connected to %s", s.cell.Cell.Repl, addr))
 			}
 			for _, c := range info.HAConnectionInfo {
 				if c.SlaveAckOffset < info.MasterCommitLogMaxOffset {
@@ -510,15 +504,10 @@ func (s *session) CaughtUp(ctx context.Context) error {
 		}
 		if lags < least { // behind a slow link it can take long
 			least = lags
-			end = time.Now().Add(openTimeout)
+			closest = fmt.Errorf("slaves are behind: %s", strings.Join(behind, ", "))
 		}
-		if time.Now().After(end) {
-			return fmt.Errorf("slaves are behind after %v: %s", openTimeout, strings.Join(behind, ", "))
-		}
-		if err := cluster.Pause(ctx, 5*time.Millisecond); err != nil {
-			return err
-		}
-	}
+		return closest
+	})
 }
 
 // fewPages reports whether text is an amount that a broker leaves unflushed for ten seconds; see flushCommitLogLeastPages.
@@ -527,17 +516,8 @@ func fewPages(text string) bool {
 	const leastKiB = 16
 	number, unit, _ := strings.Cut(text, " ")
 	n, err := strconv.ParseFloat(number, 64)
-	return err == nil && (unit == "B" || unit == "KiB" && n <= leastKiB)
-}
-
-// nothingLeft reports whether text is an amount of zero as Java prints it: "0 B", "0.0 KiB".
-func nothingLeft(text string) bool {
-	for _, r := range text {
-		if r >= '1' && r <= '9' {
-			return false
-		}
-	}
-	return true
+	zero := !strings.ContainsAny(text, "123456789") // in any unit and locale
+	return zero || err == nil && (unit == "B" || unit == "KiB" && n <= leastKiB)
 }
 
 func (s *session) Close() error {

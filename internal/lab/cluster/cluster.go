@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"rmq/internal/host"
+	"rmq/internal/lab/repeat"
 	"rmq/internal/lab/wan"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -288,23 +289,18 @@ func (c *Cluster) ended(p replication.Peer) bool {
 
 // await polls ask until it reports ok, for at most openTimeout. It fails at once if a broker has exited with an error.
 func (c *Cluster) await(ctx context.Context, what string, ask func() (ok bool, why string)) error {
-	for end := time.Now().Add(openTimeout); ; {
+	return repeat.Until(ctx, openTimeout, 5*time.Millisecond, func() error {
 		ok, why := ask()
 		if ok {
 			return nil
 		}
 		for _, n := range c.Nodes {
 			if n.Process != nil && !n.Running() && n.ExitCode() > 0 {
-				return fmt.Errorf("waiting for %s: %s: %w", what, n.ID, n.ended())
+				return repeat.Final(fmt.Errorf("waiting for %s: %s: %w", what, n.ID, n.ended()))
 			}
 		}
-		if time.Now().After(end) {
-			return fmt.Errorf("waited %v for %s: %s", openTimeout, what, why)
-		}
-		if err := Pause(ctx, 5*time.Millisecond); err != nil {
-			return err
-		}
-	}
+		return fmt.Errorf("waiting for %s: %s", what, why)
+	})
 }
 
 // PIDs are the processes that run: the name server and the brokers.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"rmq/internal/host"
+	"rmq/internal/lab/repeat"
 	"rmq/internal/run"
 )
 
@@ -219,20 +220,15 @@ func (p *Process) LastLines() string {
 
 // Await polls until ok returns nil. It fails after patience, and at once when the process or ctx ends.
 func (p *Process) Await(ctx context.Context, patience time.Duration, ok func() error) error {
-	for end := time.Now().Add(patience); ; {
+	err := repeat.Until(ctx, patience, 2*time.Millisecond, func() error {
 		err := ok()
-		if err == nil {
-			return nil
+		if err != nil && !p.Running() {
+			return repeat.Final(p.ended())
 		}
-		if time.Now().After(end) {
-			return fmt.Errorf("%s after %v: %w: %s", p.Name, patience, err, p.LastLines())
-		}
-		select {
-		case <-p.done:
-			return p.ended()
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-time.After(2 * time.Millisecond):
-		}
+		return err
+	})
+	if errors.Is(err, repeat.ErrGaveUp) {
+		return fmt.Errorf("%s: %w: %s", p.Name, err, p.LastLines())
 	}
+	return err
 }

@@ -187,6 +187,18 @@ func RuntimeInfo(ctx context.Context, client *remoting.Client, addr string) (map
 	return table.Table, nil
 }
 
+// LogSpan returns the positions at which the log on a broker's disk begins and ends.
+func LogSpan(ctx context.Context, client *remoting.Client, addr string) (first, last int64, _ error) {
+	info, err := RuntimeInfo(ctx, client, addr)
+	if err != nil {
+		return 0, 0, err
+	}
+	if _, err := fmt.Sscan(info["commitLogMinOffset"]+" "+info["commitLogMaxOffset"], &first, &last); err != nil {
+		return 0, 0, fmt.Errorf("%s does not report where its log begins and ends: %w", addr, err)
+	}
+	return first, last, nil
+}
+
 // Pull fetches messages of a queue from a broker. The answer is detached; the caller judges its code.
 func Pull(
 	ctx context.Context, conn *remoting.Conn, patience time.Duration, head *protocol.PullHeader,

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"rmq/internal/factor"
-	"rmq/internal/run"
+	"rmq/internal/lab/repeat"
 	"rmq/results"
 )
 
@@ -108,15 +108,11 @@ func (p *partRun) firstMessages(ctx context.Context) error {
 	small := NewPayload(p.runID, HeaderBytes, 0, p.seed)
 	what := fmt.Sprintf("take a message for each of %d topics", c.Topics)
 	err := p.patiently(ctx, what, func(ctx context.Context) error {
-		g := run.New(ctx, "bench/first")
-		for i, w := range p.workers {
-			from := i * c.Topics / len(p.workers)
-			to := (i + 1) * c.Topics / len(p.workers)
-			g.Go(fmt.Sprintf("worker-%d", i), func(ctx context.Context) error {
-				return w.touch(ctx, small, from, to)
-			})
-		}
-		if err := g.Wait(); err != nil {
+		n := len(p.workers)
+		err := repeat.Each(ctx, "bench/first", n, n, func(ctx context.Context, i int) error {
+			return p.workers[i].touch(ctx, small, i*c.Topics/n, (i+1)*c.Topics/n)
+		})
+		if err != nil {
 			return err
 		}
 

@@ -1,17 +1,12 @@
 package failover
 
 import (
-	"context"
 	"fmt"
 	"math"
 	"sync"
-	"sync/atomic"
 
-	"rmq/bench/driver/wire"
 	"rmq/bench/internal/stream"
 	"rmq/internal/lab/ledger"
-	"rmq/internal/run"
-	"rmq/remoting"
 	"rmq/results"
 )
 
@@ -30,77 +25,6 @@ func (c *consumed) take(body []byte) {
 	if s != nil && err == nil && n >= 0 {
 		s.Add(n)
 	}
-}
-
-// queueKey is one queue.
-type queueKey struct {
-	topic string
-	queue int32
-}
-
-// ends returns the end offset of every queue.
-func ends(
-	ctx context.Context,
-	net *remoting.Client,
-	addr string,
-	topics []string,
-	queues int,
-) (map[queueKey]int64, error) {
-	out := map[queueKey]int64{}
-	for _, topic := range topics {
-		for q := range int32(queues) {
-			end, err := wire.QueueEnd(ctx, net, addr, topic, q)
-			if err != nil {
-				return nil, err
-			}
-			out[queueKey{topic, q}] = end
-		}
-	}
-	return out, nil
-}
-
-// readers is the number of connections that read queues back in parallel.
-const readers = 4
-
-// readBack reads every queue of the node at addr, starting at its offset in from.
-func readBack(
-	ctx context.Context,
-	net *remoting.Client,
-	addr string,
-	from map[queueKey]int64,
-	f *stream.Audit,
-) error {
-	keys := make([]queueKey, 0, len(from))
-	for k := range from {
-		keys = append(keys, k)
-	}
-
-	// Each reader takes the next unread queue, so a long queue does not hold up the others.
-	var next atomic.Int64
-	g := run.New(ctx, "failover/audit")
-	for range min(readers, len(keys)) {
-		g.Go("read", func(ctx context.Context) error {
-			conn, err := net.Dial(ctx, addr)
-			if err != nil {
-				return err
-			}
-			defer func() {
-				_ = conn.Close()
-			}() // used only for reading
-
-			for {
-				i := int(next.Add(1)) - 1
-				if i >= len(keys) {
-					return nil
-				}
-				k := keys[i]
-				if err := wire.ReadQueue(ctx, conn, k.topic, k.queue, from[k], f); err != nil {
-					return fmt.Errorf("read %s/%d back from %s: %w", k.topic, k.queue, addr, err)
-				}
-			}
-		})
-	}
-	return g.Wait()
 }
 
 // audit records the fate of the messages, trial by trial. removed is the number of bytes of log that retention has

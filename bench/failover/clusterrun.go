@@ -32,12 +32,12 @@ type clusterRun struct {
 	rig     rig
 	net     *remoting.Client
 	guard   *running.Guard // nil unless the cluster may hold messages of others
-	topics  []string
+	topics  cluster.Topics
 	streams []*stream.Stream
 	tail    *tail // nil without consumers
 	read    *consumed
-	from    map[queueKey]int64 // the end of each queue when the load began
-	logFrom int64              // the start of the log when the load began
+	from    []int64 // the end of each queue when the load began
+	logFrom int64   // the start of the log when the load began
 	began   time.Time
 	mono    int64 // CLOCK_MONOTONIC at began
 	trials  []*results.FailoverTrial
@@ -68,7 +68,7 @@ func (r *failoverRun) begin(ctx context.Context, with rig) (_ *clusterRun, err e
 	if e.t, err = r.o.start(ctx, e.dir, with); err != nil {
 		return nil, err
 	}
-	clientOpts := remoting.ClientOptions{Name: "failover-admin", MaxUnsentBytes: 256 << 20}
+	clientOpts := remoting.ClientOptions{Name: "failover-admin", CallTimeout: patience, MaxUnsentBytes: 256 << 20}
 	e.net, err = r.o.Driver.Client(context.WithoutCancel(ctx), clientOpts)
 	if err != nil {
 		return nil, err
@@ -101,63 +101,47 @@ func (r *failoverRun) begin(ctx context.Context, with rig) (_ *clusterRun, err e
 	if e.logFrom, _, err = cluster.LogSpan(ctx, e.net, addr); err != nil {
 		return nil, err
 	}
-	e.from, err = ends(ctx, e.net, addr, e.topics, r.o.Queues)
+	e.from, err = e.topics.Ends(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
 	return e, e.startLoad(ctx)
 }
 
-// makeTopics creates the topics and waits until the NameServer has a route for the last one.
+// makeTopics creates the topics and waits until the NameServer has their routes.
 func (e *clusterRun) makeTopics(ctx context.Context) error {
 	// The topics stay. With equal names, their routes would also lead to the cluster of an earlier run.
 	suffix := ""
 	if name := e.r.o.Cluster; name != "" {
 		suffix = fmt.Sprintf("-%08x", crc32.ChecksumIEEE([]byte(name)))
 	}
+	e.topics = cluster.Topics{Client: e.net, Queues: e.r.o.Queues}
 	for i := range e.r.o.Topics {
-		e.topics = append(e.topics, fmt.Sprintf("FailoverTopic%05d%s", i, suffix))
-
-		// Retry for a while: the leader may be changing.
-		end := time.Now().Add(patience)
-		for {
-			err := e.makeTopic(ctx, e.topics[i])
-			if err == nil {
-				break
-			}
-			if ctx.Err() != nil || time.Now().After(end) {
-				return err
-			}
-			run.Sleep(ctx, 100*time.Millisecond, nil)
-		}
+		e.topics.Names = append(e.topics.Names, fmt.Sprintf("FailoverTopic%05d%s", i, suffix))
 	}
 
-	last := e.topics[len(e.topics)-1]
-	find := byRoute(e.net, e.t.NameServer(), last)
-	return repeat.Until(ctx, patience, 20*time.Millisecond, func() error {
-		if len(find(ctx)) == 0 {
-			return fmt.Errorf("the NameServer has no route of %s", last)
+	// Retry for a while: the leader may be changing.
+	err := repeat.Until(ctx, patience, 100*time.Millisecond, func() error {
+		_, addr, err := e.t.Leader(ctx)
+		if err != nil {
+			return err
 		}
-		return nil
+		return e.topics.Make(ctx, addr, "")
 	})
-}
-
-// makeTopic creates one topic. It is idempotent.
-func (e *clusterRun) makeTopic(ctx context.Context, topic string) error {
-	_, addr, err := e.t.Leader(ctx)
 	if err != nil {
 		return err
 	}
-	req := protocol.NewRequest(protocol.RequestUpdateAndCreateTopic)
-	protocol.EncodeExt(req, protocol.CreateTopicHeader{
-		Topic:           topic,
-		DefaultTopic:    "TBW102",
-		ReadQueueNums:   int32(e.r.o.Queues),
-		WriteQueueNums:  int32(e.r.o.Queues),
-		Perm:            protocol.PermRead | protocol.PermWrite,
-		TopicFilterType: "SINGLE_TAG",
+
+	// They are made side by side, so any may be the last.
+	left := e.topics.Names
+	return repeat.UntilStalled(ctx, patience, 20*time.Millisecond, func() error {
+		for ; len(left) > 0; left = left[1:] {
+			if len(byRoute(e.net, e.t.NameServer(), left[0])(ctx)) == 0 {
+				return fmt.Errorf("the NameServer has no route of %s", left[0])
+			}
+		}
+		return nil
 	})
-	return wire.Ask(ctx, e.net, addr, req, nil)
 }
 
 // tooLate lists the response codes of an overloaded cluster.
@@ -200,8 +184,8 @@ func (e *clusterRun) flood(
 	for i := 0; ctx.Err() == nil && failure.Load() == nil && !stop(ok.Load()) && e.take(ctx, bytes); i++ {
 		slots <- struct{}{}
 		m := &sent{
-			topic: e.topics[i%len(e.topics)],
-			queue: int32(i / len(e.topics) % e.r.o.Queues),
+			topic: e.topics.Names[i%len(e.topics.Names)],
+			queue: int32(i / len(e.topics.Names) % e.r.o.Queues),
 			body:  body,
 			at:    time.Now(),
 		}
@@ -404,7 +388,7 @@ func (e *clusterRun) startTail(ctx context.Context) (err error) {
 		e.read.byRun[e.runID(i)] = &ledger.Set{}
 	}
 	if e.r.o.Tail {
-		e.tail, err = newTail(ctx, e.r.o.Driver, e.t.NameServer(), e.topics, e.clock, e.read.take)
+		e.tail, err = newTail(ctx, e.r.o.Driver, e.t.NameServer(), e.topics.Names, e.clock, e.read.take)
 	}
 	return err
 }
@@ -427,7 +411,7 @@ func (e *clusterRun) makeStreams(
 			Rate:   c.RatePerS,
 			Window: window,
 			Size:   o.Size,
-			Topics: e.topics,
+			Topics: e.topics.Names,
 			Queues: o.Queues,
 			Clock:  e.clock,
 			Mono:   e.mono,
@@ -442,7 +426,7 @@ func (e *clusterRun) makeStreams(
 			}
 			s.Client, err = newRedirect(ctx, o.Driver, 2*time.Millisecond, o.Timeout, retries, allNodes)
 		case clientRoute:
-			routed := byRoute(e.net, e.t.NameServer(), e.topics[0])
+			routed := byRoute(e.net, e.t.NameServer(), e.topics.Names[0])
 			s.Client, err = newRedirect(ctx, o.Driver, 50*time.Millisecond, o.Timeout, retries, routed)
 		case clientJava:
 			s.Client, err = newExternal(ctx, o.JavaClient, e.t.NameServer(), e.dir, window)
@@ -529,7 +513,10 @@ func (e *clusterRun) readAll(ctx context.Context) error {
 		return err
 	}
 	found := stream.NewAudit(e.streams...)
-	if err := readBack(ctx, e.net, addr, e.from, found); err != nil {
+	err = e.topics.EachQueue(ctx, addr, func(ctx context.Context, conn *remoting.Conn, q cluster.Queue) error {
+		return wire.ReadQueue(ctx, conn, q.Topic, q.ID, e.from[q.N], found)
+	})
+	if err != nil {
 		return err
 	}
 

@@ -11,6 +11,7 @@ import (
 
 	"rmq/bench/driver/wire"
 	"rmq/bench/internal/stream"
+	"rmq/internal/lab/cluster"
 	"rmq/internal/run"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -359,17 +360,9 @@ func byRoute(net *remoting.Client, nameServer, topic string) func(ctx context.Co
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 
-		req := protocol.NewRequest(protocol.RequestGetRouteInfoByTopic)
-		protocol.EncodeExt(req, protocol.TopicHeader{Topic: topic})
-		resp, err := net.Call(ctx, nameServer, req)
-		if err == nil {
-			err = resp.Err()
-		}
 		var route protocol.TopicRouteData
-		if err == nil {
-			err = protocol.DecodeBody(resp.Body, &route)
-		}
-		if err != nil {
+		req := cluster.Request(protocol.RequestGetRouteInfoByTopic, protocol.TopicHeader{Topic: topic})
+		if cluster.Ask(ctx, net, nameServer, req, &route) != nil {
 			return nil
 		}
 

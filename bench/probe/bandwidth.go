@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"rmq/internal/lab/repeat"
 	"rmq/results"
 )
 
@@ -172,7 +173,7 @@ func (s *session) measureDirect(
 	var next atomic.Int64
 	hists := make([]hist, directDepth)
 	start := time.Now()
-	err = s.each(ctx, limit, directDepth, func(ctx context.Context, i int) error {
+	err = repeat.Each(ctx, "probe-"+limit, directDepth, directDepth, func(ctx context.Context, i int) error {
 		buf := alignedBuffer(blockBytes, uint64(i+1))
 		for last := time.Now(); ctx.Err() == nil; {
 			block := (next.Add(1) - 1) % blocks

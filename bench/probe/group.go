@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"rmq/internal/lab/repeat"
+	"rmq/internal/run"
 	"rmq/results"
 )
 
@@ -226,14 +228,14 @@ func (s *session) groupRound(
 		hists[i] = new(hist)
 	}
 
-	committed := s.group(ctx, "commit")
+	committed := run.New(ctx, "probe-commit")
 	stop := make(chan struct{})
 	committed.Go("committer", func(context.Context) error {
 		return g.commit(stop)
 	})
 
 	start := time.Now()
-	err := s.each(ctx, "producer", producers, func(ctx context.Context, i int) error {
+	err := repeat.Each(ctx, "probe-producer", producers, producers, func(ctx context.Context, i int) error {
 		h := hists[i]
 		rec := s.block[i%256*recordBytes:][:recordBytes]
 		for last := time.Now(); ; {

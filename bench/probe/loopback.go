@@ -10,6 +10,7 @@ import (
 	"net"
 	"time"
 
+	"rmq/internal/run"
 	"rmq/results"
 )
 
@@ -77,7 +78,7 @@ func (s *session) loopback(
 	})
 	defer stop()
 
-	g := s.group(ctx, "loopback")
+	g := run.New(ctx, "probe-loopback")
 	for i := range n {
 		g.Go("server", func(context.Context) error {
 			err := serve(servers[i])

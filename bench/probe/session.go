@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"rmq/internal/diskstats"
-	"rmq/internal/run"
 	"rmq/results"
 )
 
@@ -80,27 +79,6 @@ func (s *session) addLatency(name string, h *hist) {
 // note adds a remark to the result of the probe.
 func (s *session) note(format string, args ...any) {
 	s.notes = append(s.notes, fmt.Sprintf(format, args...))
-}
-
-func (s *session) group(ctx context.Context, name string) *run.Group {
-	return run.New(ctx, "probe-"+name)
-}
-
-// each runs f on n goroutines and waits for all of them. The first error cancels the context of
-// the others.
-func (s *session) each(
-	ctx context.Context,
-	name string,
-	n int,
-	f func(ctx context.Context, i int) error,
-) error {
-	g := s.group(ctx, name)
-	for i := range n {
-		g.Go(fmt.Sprintf("%s-%d", name, i), func(ctx context.Context) error {
-			return f(ctx, i)
-		})
-	}
-	return g.Wait()
 }
 
 // openLog opens the file that simulates a fully written commit-log segment, and returns its size. The first call

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"rmq/internal/lab/repeat"
 	"rmq/results"
 )
 
@@ -119,7 +120,7 @@ func (s *session) syncCell(
 
 	hists := make([]hist, len(files))
 	start := time.Now()
-	err := s.each(ctx, "sync", len(files), func(ctx context.Context, i int) error {
+	err := repeat.Each(ctx, "probe-sync", len(files), len(files), func(ctx context.Context, i int) error {
 		f := files[i]
 		h := &hists[i]
 		last := time.Now()

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"rmq/internal/lab/repeat"
 	"rmq/results"
 )
 
@@ -36,7 +37,7 @@ func (s *session) measureTimers(ctx context.Context, slice time.Duration) error 
 	nap := func(ctx context.Context, _ int) error {
 		return napOnThread(ctx, &h, part(1))
 	}
-	if err := s.each(ctx, "nanosleep", 1, nap); err != nil {
+	if err := repeat.Each(ctx, "probe-nanosleep", 1, 1, nap); err != nil {
 		return err
 	}
 	s.addLatency(results.LimitTimerError, &h)

@@ -8,13 +8,13 @@ import (
 	"fmt"
 	"runtime"
 	"strconv"
-	"sync/atomic"
 	"time"
 
 	"rmq/bench"
 	"rmq/engine"
 	"rmq/internal/factor"
 	"rmq/internal/factor/brokerkeys"
+	"rmq/internal/lab/repeat"
 	"rmq/internal/run"
 	"rmq/internal/sendtime"
 	"rmq/internal/sendtime/storeevents"
@@ -309,21 +309,12 @@ func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
 	g.Go("scan", func(ctx context.Context) error {
 		return s.scan(ctx, a)
 	})
-	var next atomic.Int64
-	queues := st.Queues()
-	for i := range runtime.GOMAXPROCS(0) {
-		g.Go(fmt.Sprintf("queues-%d", i), func(ctx context.Context) error {
-			for {
-				i := int(next.Add(1)) - 1
-				if i >= len(queues) {
-					return nil
-				}
-				if err := s.readQueue(ctx, a, queues[i]); err != nil {
-					return err
-				}
-			}
+	g.Go("queues", func(ctx context.Context) error {
+		queues := st.Queues()
+		return repeat.Each(ctx, "read", runtime.GOMAXPROCS(0), len(queues), func(ctx context.Context, i int) error {
+			return s.readQueue(ctx, a, queues[i])
 		})
-	}
+	})
 	if err := g.Wait(); err != nil {
 		return err
 	}

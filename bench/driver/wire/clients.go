@@ -10,7 +10,7 @@ import (
 	product "rmq/client"
 	"rmq/internal/factor"
 	"rmq/internal/lab/cluster"
-	"rmq/internal/run"
+	"rmq/internal/lab/repeat"
 	"rmq/message"
 )
 
@@ -206,13 +206,9 @@ func (s *session) closeClients() error {
 }
 
 func closeClients(all []*product.Client) error {
-	g := run.New(context.Background(), "wire/clients")
-	for _, c := range all {
-		g.Go(c.ID(), func(ctx context.Context) error {
-			ctx, cancel := context.WithTimeout(ctx, closeTimeout)
-			defer cancel()
-			return c.Close(ctx)
-		})
-	}
-	return g.Wait()
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	defer cancel()
+	return repeat.Each(ctx, "wire/clients", len(all), len(all), func(ctx context.Context, i int) error {
+		return all[i].Close(ctx)
+	})
 }

@@ -61,7 +61,7 @@ func retaining(bytes int64) []string {
 }
 
 // startOwn starts brokers of ours in an empty directory.
-func startOwn(ctx context.Context, d Driver, c bench.Config) (*loaded, error) {
+func startOwn(ctx context.Context, d Driver, client *remoting.Client, c bench.Config) (*loaded, error) {
 	spec := SpecOf(c.Cell, c.SegmentBytes)
 	spec.Pages = d.Profile != ""
 	bucket, err := d.startBucket(ctx, c, &spec)
@@ -90,7 +90,7 @@ func startOwn(ctx context.Context, d Driver, c bench.Config) (*loaded, error) {
 	if err != nil {
 		return nil, errors.Join(err, cl.stop())
 	}
-	cl.config = d.brokerConfig(ctx, cl.brokers[0])
+	cl.config = brokerConfig(ctx, client, cl.brokers[0])
 	for key := range factor.Keys(c.Cell.Extra) {
 		if _, has := cl.config[key]; !has && len(cl.config) > 0 && d.Broker != "" {
 			return nil, errors.Join(fmt.Errorf("%s has no key %s: build it from this release", d.Broker, key), cl.stop())
@@ -120,7 +120,7 @@ func startNull(ctx context.Context, d Driver, c bench.Config) (_ *loaded, err er
 }
 
 // findCluster looks up the masters of a running cluster. name may be empty unless target has several.
-func (d Driver) findCluster(ctx context.Context, client *remoting.Client, target, name string) (*loaded, error) {
+func findCluster(ctx context.Context, client *remoting.Client, target, name string) (*loaded, error) {
 	found, err := running.Find(ctx, client, target, name)
 	if err != nil {
 		return nil, err
@@ -144,22 +144,13 @@ func (d Driver) findCluster(ctx context.Context, client *remoting.Client, target
 		return nil, fmt.Errorf("--target=%s knows no master", target)
 	}
 	cl.topology = fmt.Sprintf("%d masters at %s, versions %v, cluster %s", len(cl.brokers), target, versions, found.Name)
-	cl.config = d.brokerConfig(ctx, cl.brokers[0])
+	cl.config = brokerConfig(ctx, client, cl.brokers[0])
 	return cl, nil
 }
 
 // brokerConfig returns the configuration that the broker at addr reports, or an empty map if the request fails.
-func (d Driver) brokerConfig(ctx context.Context, addr string) map[string]string {
-	config := map[string]string{}
-	client, err := d.Client(ctx, remoting.ClientOptions{Name: "wire-config"})
-	if err != nil {
-		return config
-	}
-	defer func() {
-		_ = client.Close()
-	}() // it only read
-
-	config, _ = running.Config(ctx, client, addr) // empty then
+func brokerConfig(ctx context.Context, client *remoting.Client, addr string) map[string]string {
+	config, _ := running.Config(ctx, client, addr) // empty then
 	return config
 }
 

@@ -45,3 +45,8 @@ func RuntimeInfo(ctx context.Context, client *remoting.Client, addr string) (map
 func Ask(ctx context.Context, client *remoting.Client, addr string, req *protocol.Command, body any) error {
 	return cluster.Ask(ctx, client, addr, req, body)
 }
+
+// QueueEnd is the offset after the last message of a queue.
+func QueueEnd(ctx context.Context, client *remoting.Client, addr, topic string, queue int32) (int64, error) {
+	return cluster.QueueEnd(ctx, client, addr, topic, queue)
+}

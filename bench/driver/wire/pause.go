@@ -31,7 +31,7 @@ func (d Driver) signal(s syscall.Signal) error {
 // gets time to recover.
 func (s *session) find(ctx context.Context) (err error) {
 	once := func() error {
-		s.cluster, err = s.driver.findCluster(ctx, s.client, s.target, s.cell.Cell.Extra[factor.Cluster])
+		s.cluster, err = findCluster(ctx, s.client, s.target, s.cell.Cell.Extra[factor.Cluster])
 		if err != nil {
 			return err
 		}

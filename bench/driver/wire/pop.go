@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmq/bench"
+	"rmq/internal/lab/cluster"
 	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -100,8 +101,7 @@ func (t *tail) connectPop(ctx context.Context, master int, p Pop) (popFunc, erro
 
 // overRemoting pops one batch, and acknowledges it with one request.
 func (p Pop) overRemoting(ctx context.Context, conn *remoting.Conn, take func([]byte)) (n int, err error) {
-	req := protocol.NewRequest(protocol.RequestPopMessage)
-	protocol.EncodeExt(req, protocol.PopMessageHeader{
+	req := cluster.Request(protocol.RequestPopMessage, protocol.PopMessageHeader{
 		ConsumerGroup:  p.Group,
 		Topic:          p.Topic,
 		QueueID:        -1,

@@ -29,7 +29,7 @@ func (s *session) findPorts(ctx context.Context) error {
 		s.ports = []string{s.driver.GRPCAddr}
 	} else {
 		for _, addr := range s.cluster.brokers {
-			if number := s.driver.brokerConfig(ctx, addr)["grpcServerPort"]; number != "" && number != "0" {
+			if number := brokerConfig(ctx, s.client, addr)["grpcServerPort"]; number != "" && number != "0" {
 				host, _, _ := net.SplitHostPort(addr) // the driver has dialled it
 				s.ports = append(s.ports, net.JoinHostPort(host, number))
 			}

@@ -47,7 +47,7 @@ func (d Driver) AskClusterPromise(ctx context.Context, target, cluster string) (
 	first := ""
 	for _, b := range found.Writable() {
 		name := b.BrokerName
-		q := promiseOf(d.brokerConfig(ctx, b.BrokerAddrs[0]), len(b.BrokerAddrs) > 1)
+		q := promiseOf(brokerConfig(ctx, client, b.BrokerAddrs[0]), len(b.BrokerAddrs) > 1)
 		switch {
 		case first == "":
 			p = q

@@ -4,7 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"rmq/internal/run"
+	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/repeat"
 	"rmq/internal/sendtime"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -68,14 +69,10 @@ func (s *session) events(ctx context.Context) map[string]sendtime.Report {
 	}
 
 	fetched := make([]*sendtime.Report, len(s.watched))
-	g := run.New(ctx, "wire/events")
-	for i, n := range s.watched {
-		g.Go(n.name, func(ctx context.Context) error {
-			fetched[i] = n.fetch(ctx, s.client)
-			return nil
-		})
-	}
-	_ = g.Wait() // none fails
+	_ = repeat.Each(ctx, "wire/events", len(fetched), len(fetched), func(ctx context.Context, i int) error {
+		fetched[i] = s.watched[i].fetch(ctx, s.client)
+		return nil
+	}) // none fails
 
 	reports := map[string]sendtime.Report{}
 	for i, report := range fetched {
@@ -92,8 +89,7 @@ func (n *watchedNode) fetch(ctx context.Context, client *remoting.Client) *sendt
 		return nil
 	}
 	var report sendtime.Report
-	req := protocol.NewRequest(protocol.RequestGetSendEvents)
-	protocol.EncodeExt(req, n.seen)
+	req := cluster.Request(protocol.RequestGetSendEvents, n.seen)
 	if err := Ask(ctx, client, n.addr, req, &report); err != nil {
 		remote, ok := errors.AsType[*protocol.RemoteError](err)
 		n.rejects = ok && remote.Code != protocol.ResponseSystemBusy

@@ -392,29 +392,6 @@ func (t *tail) await(ctx context.Context, ask func() (ok bool, why string)) erro
 	})
 }
 
-// QueueEnd is the offset after the last message of a queue.
-func QueueEnd(
-	ctx context.Context,
-	client *remoting.Client,
-	addr, topic string,
-	queue int32,
-) (int64, error) {
-	req := protocol.NewRequest(protocol.RequestGetMaxOffset)
-	protocol.EncodeExt(req, protocol.QueueHeader{Topic: topic, QueueID: queue})
-	resp, err := client.Call(ctx, addr, req)
-	if err == nil {
-		err = resp.Err()
-	}
-	var h protocol.OffsetResponse
-	if err == nil {
-		err = protocol.DecodeExt(resp, &h)
-	}
-	if err != nil {
-		return 0, fmt.Errorf("end of %s/%d at %s: %w", topic, queue, addr, err)
-	}
-	return h.Offset, nil
-}
-
 // stop ends the consumers. t may be nil, and a second call does nothing.
 func (t *tail) stop() {
 	if t == nil || t.stopped.Swap(true) {

@@ -2,16 +2,16 @@ package wire
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
-	"sync/atomic"
 	"time"
 
 	"rmq/bench"
 	"rmq/engine"
 	"rmq/engine/storetool"
 	"rmq/internal/lab/cluster"
-	"rmq/internal/run"
+	"rmq/internal/lab/repeat"
 	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -88,79 +88,46 @@ func (s *session) verifyLogs(ctx context.Context, a *bench.Auditor, own *Cluster
 // fills them later than it answers. It gives up, without an error, when they have not grown for queuesRest.
 func (s *session) allQueued(ctx context.Context) error {
 	const queuesRest = 10 * time.Second
-	want := s.acked.Load()
-	last := int64(-1)
-	since := time.Now()
-	for {
-		var have int64
+	err := repeat.UntilStalled(ctx, queuesRest, 50*time.Millisecond, func() error {
+		missing := s.acked.Load()
 		for _, addr := range s.cluster.brokers {
-			for _, topic := range s.cell.Topics {
-				for q := range s.cell.Cell.Queues {
-					end, err := QueueEnd(ctx, s.client, addr, topic, int32(q))
-					if err != nil {
-						return err
-					}
-					have += end
-				}
+			ends, err := s.topics.Ends(ctx, addr)
+			if err != nil {
+				return repeat.Final(err)
+			}
+			for _, end := range ends {
+				missing -= end
 			}
 		}
-
-		if have >= want {
-			return nil
+		if missing > 0 {
+			return fmt.Errorf("the queues lack %d messages", missing)
 		}
-		if have != last {
-			last = have
-			since = time.Now()
-		} else if time.Since(since) > queuesRest {
-			// The auditor will report the missing messages.
-			return nil
-		}
-		if err := cluster.Pause(ctx, 50*time.Millisecond); err != nil {
-			return err
-		}
+		return nil
+	})
+	if errors.Is(err, repeat.ErrGaveUp) {
+		return nil // the auditor will report the missing messages
 	}
+	return err
 }
 
 // pullAll pulls every queue of every broker, some at a time.
 func (s *session) pullAll(ctx context.Context, a *bench.Auditor) error {
-	queues := s.cell.Cell.Queues
-	each := len(s.cell.Topics) * queues
-	g := run.New(ctx, "wire/verify")
-	var next atomic.Int64 // the next queue to pull, counted over brokers, then topics, then queues
-	for i := range min(pullers, each) {
-		g.Go(fmt.Sprintf("pull-%d", i), func(ctx context.Context) error {
-			conns := map[string]*remoting.Conn{}
-			for {
-				n := int(next.Add(1)) - 1
-				if n >= each*len(s.cluster.brokers) {
-					return nil
-				}
-				broker := s.cluster.brokers[n/each]
-				topic := s.cell.Topics[n%each/queues]
-				queue := int32(n % queues)
-
-				if conns[broker] == nil {
-					conn, err := s.client.Dial(ctx, broker)
-					if err != nil {
-						return err
-					}
-					conns[broker] = conn
-				}
-				var reader QueueReader = a.Queue(topic, queue)
-				if readsCold(s.cell.Cell) {
-					reader = struct{ QueueReader }{reader} // not Expiring: what has left the disk must be in the bucket
-				}
-				if err := ReadQueue(ctx, conns[broker], topic, queue, 0, reader); err != nil {
-					return fmt.Errorf("pull %s/%d from %s: %w", topic, queue, broker, err)
-				}
-			}
-		})
+	pull := func(ctx context.Context, conn *remoting.Conn, q cluster.Queue) error {
+		var reader QueueReader = a.Queue(q.Topic, q.ID)
+		if readsCold(s.cell.Cell) {
+			reader = struct{ QueueReader }{reader} // not Expiring: what has left the disk must be in the bucket
+		}
+		return ReadQueue(ctx, conn, q.Topic, q.ID, 0, reader)
 	}
-	return g.Wait()
+	for _, addr := range s.cluster.brokers {
+		if err := s.topics.EachQueue(ctx, addr, pull); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 const (
-	pullers   = 8       // queues that are read back at a time
 	pullCount = 1024    // most messages of one pull
 	pullBytes = 4 << 20 // most bytes of one pull
 )

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -19,6 +18,7 @@ import (
 	"rmq/internal/factor"
 	"rmq/internal/host"
 	"rmq/internal/lab/builds"
+	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/repeat"
 	"rmq/internal/lab/running"
 	"rmq/internal/run"
@@ -167,6 +167,7 @@ func (d Driver) Open(ctx context.Context, c bench.Config) (_ bench.Session, err 
 		}
 	}()
 
+	s.topics = cluster.Topics{Client: s.client, Names: c.Topics, Queues: c.Cell.Queues}
 	s.background = run.New(s.ctx, "wire/ports")
 
 	if s.target != "" {
@@ -185,7 +186,7 @@ func (d Driver) Open(ctx context.Context, c bench.Config) (_ bench.Session, err 
 		s.cluster, err = startNull(ctx, d, c)
 		return s, err
 	}
-	if s.cluster, err = startOwn(ctx, d, c); err != nil {
+	if s.cluster, err = startOwn(ctx, d, s.client, c); err != nil {
 		return nil, err
 	}
 	s.lead.found(s.cluster.brokers[0])
@@ -201,6 +202,7 @@ type session struct {
 	cell      bench.Config
 	target    string // FactorTarget; "" if the driver starts the cluster
 	client    *remoting.Client
+	topics    cluster.Topics
 	ctx       context.Context // ends with the session
 	end       context.CancelFunc
 	cluster   *loaded
@@ -248,13 +250,13 @@ func (s *session) makeTopics(ctx context.Context) error {
 	for _, addr := range s.cluster.brokers {
 		err := repeat.Until(ctx, openTimeout, 100*time.Millisecond, func() error {
 			if !s.follows() {
-				return repeat.Final(s.makeTopicsAt(ctx, addr))
+				return repeat.Final(s.topics.Make(ctx, addr, s.attributes()))
 			}
 			leader, route, err := s.leader(ctx)
 			if err != nil {
 				return repeat.Final(err)
 			}
-			if err = s.makeTopicsAt(ctx, leader); err != nil {
+			if err = s.topics.Make(ctx, leader, s.attributes()); err != nil {
 				s.lead.lose(route) // the leader may have changed
 			}
 			return err
@@ -271,98 +273,6 @@ func (s *session) makeTopics(ctx context.Context) error {
 	return nil
 }
 
-// makeTopicsAt makes the topics on one broker, many at a time. Those that are there already stay as they are.
-func (s *session) makeTopicsAt(ctx context.Context, addr string) error {
-	const few = 32
-	if len(s.cell.Topics) > few {
-		// Apache's broker saves and registers its table for each request. Older ones take no lists.
-		err := s.makeTopicLists(ctx, addr)
-		refused, ok := errors.AsType[*protocol.RemoteError](err)
-		if !ok || refused.Code != protocol.ResponseRequestCodeNotSupported {
-			return err
-		}
-	}
-
-	// Requests that wait together share one save of the broker's topic table.
-	const together = 64
-	conn, err := s.client.Conn(ctx, addr)
-	if err != nil {
-		return err
-	}
-
-	// There is room for every result, so Done never blocks, even after an early return.
-	failed := make(chan error, len(s.cell.Topics))
-	slots := make(chan struct{}, together)
-	for _, topic := range s.cell.Topics {
-		select {
-		case slots <- struct{}{}:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-		req := protocol.NewRequest(protocol.RequestUpdateAndCreateTopic)
-		protocol.EncodeExt(req, protocol.CreateTopicHeader{
-			Topic:           topic,
-			DefaultTopic:    "TBW102",
-			ReadQueueNums:   int32(s.cell.Cell.Queues),
-			WriteQueueNums:  int32(s.cell.Cell.Queues),
-			Perm:            protocol.PermRead | protocol.PermWrite,
-			TopicFilterType: "SINGLE_TAG",
-			Attributes:      s.attributes(),
-		})
-		done := func(call *remoting.Call) {
-			err := call.Err
-			if err == nil {
-				err = call.Response.Err()
-			}
-			failed <- err
-			<-slots
-		}
-		call := &remoting.Call{
-			Request: req,
-			Timeout: sendTimeout,
-			Done:    done,
-		}
-		if err := conn.Start(call); err != nil {
-			return fmt.Errorf("make topic %s: %w", topic, err)
-		}
-	}
-
-	for range s.cell.Topics {
-		select {
-		case err := <-failed:
-			if err != nil {
-				return fmt.Errorf("make topics at %s: %w", addr, err)
-			}
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-	return nil
-}
-
-// makeTopicLists makes the topics on one broker, thousands with one request.
-func (s *session) makeTopicLists(ctx context.Context, addr string) error {
-	const together = 20_000
-	for some := range slices.Chunk(s.cell.Topics, together) {
-		var list protocol.TopicConfigList
-		for _, topic := range some {
-			config := protocol.NewTopicConfig(topic, int32(s.cell.Cell.Queues))
-			list.TopicConfigList = append(list.TopicConfigList, config)
-		}
-
-		req := protocol.NewRequest(protocol.RequestUpdateAndCreateTopicList)
-		req.Body = protocol.EncodeBody(list)
-		resp, err := s.client.Call(ctx, addr, req)
-		if err == nil {
-			err = resp.Err()
-		}
-		if err != nil {
-			return fmt.Errorf("make topics at %s: %w", addr, err)
-		}
-	}
-	return nil
-}
-
 // removeTopics removes the topics from an external cluster.
 func (s *session) removeTopics() error {
 	ctx, cancel := context.WithTimeout(context.Background(), openTimeout)
@@ -371,13 +281,11 @@ func (s *session) removeTopics() error {
 	var errs []error
 	for _, topic := range s.cell.Topics {
 		for _, addr := range s.cluster.brokers {
-			req := protocol.NewRequest(protocol.RequestDeleteTopicInBroker)
-			protocol.EncodeExt(req, protocol.TopicHeader{Topic: topic})
+			req := cluster.Request(protocol.RequestDeleteTopicInBroker, protocol.TopicHeader{Topic: topic})
 			errs = append(errs, Ask(ctx, s.client, addr, req, nil))
 		}
 		for ns := range strings.SplitSeq(s.target, "+") {
-			req := protocol.NewRequest(protocol.RequestDeleteTopicInNameServer)
-			protocol.EncodeExt(req, protocol.DeleteTopicInNameServerHeader{Topic: topic})
+			req := cluster.Request(protocol.RequestDeleteTopicInNameServer, protocol.DeleteTopicInNameServerHeader{Topic: topic})
 			errs = append(errs, Ask(ctx, s.client, strings.TrimSpace(ns), req, nil))
 		}
 		if err := errors.Join(errs...); err != nil {

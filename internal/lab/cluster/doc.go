@@ -10,6 +10,7 @@
 //	cluster.go  name servers and the brokers around one log
 //	layout.go   their addresses and configuration, on one machine or several
 //	failover.go the state of a pair with automatic failover
+//	topics.go   makes the topics of a load, and visits their queues
 //	logs.go     compares the logs of replicas byte by byte
 //	peers.go    where other systems are installed
 //	compilers.go  the threads in which JVMs compile

@@ -160,14 +160,27 @@ func awaitAnswer(ctx context.Context, p *Process, addr string, code protocol.Req
 	})
 }
 
+// Request returns a request with a header, a struct of package protocol.
+func Request(code protocol.RequestCode, header any) *protocol.Command {
+	req := protocol.NewRequest(code)
+	protocol.EncodeExt(req, header)
+	return req
+}
+
+// Call calls addr, and makes an error of any response but success.
+func Call(ctx context.Context, client *remoting.Client, addr string, req *protocol.Command) (*protocol.Command, error) {
+	resp, err := client.Call(ctx, addr, req)
+	if err != nil {
+		return nil, err
+	}
+	return resp, resp.Err()
+}
+
 // Ask calls addr, within ten seconds, and decodes the body of the answer into body, if it is not nil.
 func Ask(ctx context.Context, client *remoting.Client, addr string, req *protocol.Command, body any) error {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	resp, err := client.Call(ctx, addr, req)
-	if err == nil {
-		err = resp.Err()
-	}
+	resp, err := Call(ctx, client, addr, req)
 	if err == nil && body != nil {
 		err = protocol.DecodeBody(resp.Body, body)
 	}

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
+	"sync/atomic"
 	"time"
 
 	"rmq/internal/run"
@@ -48,4 +50,20 @@ func until(ctx context.Context, patience, pause time.Duration, renews bool, try 
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// Each calls f with 0 to n-1, from at most so many goroutines. Each takes the next number, so a long call does not hold
+// up the others. The first error ends its goroutine and cancels the context of all further calls.
+func Each(ctx context.Context, name string, goroutines, n int, f func(ctx context.Context, i int) error) error {
+	var next atomic.Int64
+	g := run.New(ctx, name)
+	for id := range min(goroutines, n) {
+		g.Go(strconv.Itoa(id), func(ctx context.Context) (err error) {
+			for i := id; i < n && err == nil; i = goroutines + int(next.Add(1)) - 1 {
+				err = f(ctx, i)
+			}
+			return err
+		})
+	}
+	return g.Wait()
 }

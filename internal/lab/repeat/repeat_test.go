@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -32,4 +33,24 @@ func TestUntil(t *testing.T) {
 		defer cancel()
 		require.Equal(t, io.ErrClosedPipe, repeat.Until(ctx, time.Hour, time.Second, upTo20))
 	})
+}
+
+// Proves that Each visits every number once, and that an error reaches the caller and cancels the other calls.
+func TestEach(t *testing.T) {
+	for _, n := range []int{0, 2, 3, 100} {
+		visits := make([]int, n)
+		require.NoError(t, repeat.Each(t.Context(), "test", 3, n, func(_ context.Context, i int) error {
+			visits[i]++
+			return nil
+		}))
+		require.Equal(t, slices.Repeat([]int{1}, n), visits)
+	}
+
+	require.ErrorIs(t, repeat.Each(t.Context(), "test", 3, 100, func(ctx context.Context, i int) error {
+		if i == 2 {
+			return io.EOF
+		}
+		<-ctx.Done()
+		return ctx.Err()
+	}), io.EOF)
 }

@@ -99,10 +99,7 @@ func Config(ctx context.Context, client *remoting.Client, addr string) (map[stri
 	ctx, cancel := context.WithTimeout(ctx, configTimeout)
 	defer cancel()
 	keys := map[string]string{}
-	resp, err := client.Call(ctx, addr, protocol.NewRequest(protocol.RequestGetBrokerConfig))
-	if err == nil {
-		err = resp.Err()
-	}
+	resp, err := cluster.Call(ctx, client, addr, protocol.NewRequest(protocol.RequestGetBrokerConfig))
 	if err != nil {
 		return keys, err
 	}

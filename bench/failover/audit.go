@@ -5,7 +5,6 @@ import (
 	"math"
 	"sync"
 
-	"rmq/bench/internal/stream"
 	"rmq/internal/lab/ledger"
 	"rmq/results"
 )
@@ -27,12 +26,54 @@ func (c *consumed) take(body []byte) {
 	}
 }
 
+// readBack checks the messages that are read back from a node. The run id in a body selects its stream.
+type readBack struct {
+	ByRun map[uint64]*ledger.Reading
+	Gaps  *ledger.Reading // offsets that hold no message
+}
+
+// newReadBack prepares the check against the messages that the streams have sent and had acknowledged so far.
+func newReadBack(streams ...*stream) *readBack {
+	a := &readBack{
+		ByRun: map[uint64]*ledger.Reading{},
+		Gaps:  ledger.NewReading(&ledger.Books{}),
+	}
+	for _, s := range streams {
+		b := &ledger.Books{Sent: s.Count()}
+		for n := range b.Sent {
+			if s.at(n).state.Load() == acked {
+				b.Acked.Add(n)
+			}
+		}
+		a.ByRun[s.RunID] = ledger.NewReading(b)
+	}
+	return a
+}
+
+// Body checks a message that was read back. Bodies of other runs are ignored.
+func (a *readBack) Body(offset int64, body []byte) {
+	id, n, err := ledger.Identify(body)
+	where := func() string {
+		return fmt.Sprintf("offset %d", offset)
+	}
+	if r := a.ByRun[id]; r != nil && err != nil {
+		r.Damage(where(), err)
+	} else if r != nil {
+		r.Take(n, where)
+	}
+}
+
+// Missing records an offset that should hold a message and does not.
+func (a *readBack) Missing(offset int64, err error) {
+	a.Gaps.Damage(fmt.Sprintf("offset %d", offset), err)
+}
+
 // audit records the fate of the messages, trial by trial. removed is the number of bytes of log that retention has
 // deleted since the load began. If it is not 0, missing messages count as expired, not lost, and the trials are void.
-func (e *clusterRun) audit(found *stream.Audit, read *consumed, removed int64) {
+func (e *clusterRun) audit(found *readBack, read *consumed, removed int64) {
 	f := e.r.f
 	// judge adds the messages from..to-1 of a stream to the counters of their fates.
-	judge := func(s *stream.Stream, from, to int64, lost, expired, gone, twice *int64) {
+	judge := func(s *stream, from, to int64, lost, expired, gone, twice *int64) {
 		for n := from; n < to; n++ {
 			switch fate := found.ByRun[s.RunID].Fate(n); {
 			case fate == ledger.Twice:

@@ -12,7 +12,6 @@ import (
 
 	"rmq/bench"
 	"rmq/bench/driver/wire"
-	"rmq/bench/internal/stream"
 	"rmq/internal/host"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/ledger"
@@ -33,7 +32,7 @@ type clusterRun struct {
 	net     *remoting.Client
 	guard   *running.Guard // nil unless the cluster may hold messages of others
 	topics  cluster.Topics
-	streams []*stream.Stream
+	streams []*stream
 	tail    *tail // nil without consumers
 	read    *consumed
 	from    []int64 // the end of each queue when the load began
@@ -60,7 +59,7 @@ func (r *failoverRun) begin(ctx context.Context, with rig) (_ *clusterRun, err e
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, e.close())
+			err = errors.Join(err, e.end(ctx))
 		}
 	}()
 
@@ -105,7 +104,7 @@ func (r *failoverRun) begin(ctx context.Context, with rig) (_ *clusterRun, err e
 	if err != nil {
 		return nil, err
 	}
-	return e, e.startLoad(ctx)
+	return e, e.startLoad(ctx, r.f.Clients, 0)
 }
 
 // makeTopics creates the topics and waits until the NameServer has their routes.
@@ -307,19 +306,13 @@ func (r *failoverRun) clients(rate float64) []results.FailoverClient {
 // clients and with the consumers close behind.
 func (e *clusterRun) most(ctx context.Context) (perS float64, err error) {
 	o := e.r.o
-	streams, err := e.makeStreams(ctx, e.r.clients(sideRate)[1:], calibrating)
-	if err != nil {
-		return 0, errors.Join(err, closeStreams(streams))
-	}
-	load := run.New(context.WithoutCancel(ctx), "failover/calibrate")
-	e.guardLoad(load, float64(sideRate*len(streams)))
-	for _, s := range streams {
-		s.Begin(load)
+	if err := e.startLoad(ctx, e.r.clients(sideRate)[1:], calibrating); err != nil {
+		return 0, err
 	}
 	// beside returns the messages that the other clients have had acknowledged.
 	beside := func() (acks int64) {
-		for _, s := range streams {
-			acks += s.Acks()
+		for _, s := range e.streams {
+			acks += s.acks.Load()
 		}
 		return acks
 	}
@@ -338,11 +331,7 @@ func (e *clusterRun) most(ctx context.Context) (perS float64, err error) {
 	})
 	acked += beside()
 
-	load.Cancel()
-	if werr := load.Wait(); !errors.Is(werr, context.Canceled) {
-		err = errors.Join(err, werr)
-	}
-	if err = errors.Join(err, closeStreams(streams)); err != nil {
+	if err = errors.Join(err, e.stopLoad()); err != nil {
 		return 0, err
 	}
 
@@ -393,20 +382,18 @@ func (e *clusterRun) startTail(ctx context.Context) (err error) {
 	return err
 }
 
-// makeStreams creates clients with their schedules, numbered from first on. On an error it returns the streams created
-// so far, for the caller to close.
-func (e *clusterRun) makeStreams(
-	ctx context.Context,
-	clients []results.FailoverClient,
-	first int,
-) (streams []*stream.Stream, err error) {
+// startLoad starts clients with their schedules, numbered from first on. stopLoad must follow, also after an error.
+func (e *clusterRun) startLoad(ctx context.Context, clients []results.FailoverClient, first int) (err error) {
+	e.load = run.New(context.WithoutCancel(ctx), "failover/load")
+	e.streams = nil
+	perS := 0.0
 	o := e.r.o
 	retries := eager
 	if e.rig == diskRig {
 		retries = patient
 	}
 	for i, c := range clients {
-		s := &stream.Stream{
+		s := &stream{
 			Name:   c.Name,
 			Rate:   c.RatePerS,
 			Window: window,
@@ -434,76 +421,55 @@ func (e *clusterRun) makeStreams(
 			s.Client, err = newProduct(o.Driver, e.t.NameServer(), window)
 		}
 		if err != nil {
-			return streams, fmt.Errorf("client %s: %w", c.Name, err)
+			return fmt.Errorf("client %s: %w", c.Name, err)
 		}
-		streams = append(streams, s)
+		e.streams = append(e.streams, s)
+		perS += c.RatePerS
 	}
-	return streams, nil
-}
 
-// closeStreams closes the clients of the streams. It skips those that are closed already.
-func closeStreams(streams []*stream.Stream) error {
-	var errs []error
-	for _, s := range streams {
-		if s.Client != nil {
-			errs = append(errs, s.Client.Close())
-			s.Client = nil
-		}
-	}
-	return errors.Join(errs...)
-}
-
-// startLoad starts the clients.
-func (e *clusterRun) startLoad(ctx context.Context) (err error) {
-	e.streams, err = e.makeStreams(ctx, e.r.f.Clients, 0)
-	if err != nil {
-		return err
-	}
-	e.load = run.New(context.WithoutCancel(ctx), "failover/load")
-	e.guardLoad(e.load, e.r.f.RatePerS)
+	e.guardLoad(e.load, perS)
 	for _, s := range e.streams {
 		s.Begin(e.load)
 	}
 	return nil
 }
 
-// end stops the load, reads everything back and ends the cluster.
+// end stops the load, audits the trials, ends the cluster, and removes the stores unless Options.Keep is set. It also
+// works on a cluster that has only partly started.
 func (e *clusterRun) end(ctx context.Context) error {
 	err := e.stopLoad()
+	if e.tail != nil {
+		err = errors.Join(err, closeClient(e.tail.c))
+	}
 	if err == nil && len(e.trials) > 0 && e.r.o.Target == "" {
 		e.r.o.say("reading back %d trials", len(e.trials))
 		err = e.readAll(ctx)
 	}
-	return errors.Join(err, e.close())
+	if e.net != nil {
+		err = errors.Join(err, e.net.Close())
+	}
+	if e.t != nil {
+		err = errors.Join(err, e.t.Stop())
+	}
+	if !e.r.o.Keep {
+		err = errors.Join(err, host.RemoveAll(e.dir))
+	}
+	return err
 }
 
-// stopLoad stops the schedules, waits for answers, and closes the clients. It may be called twice.
-func (e *clusterRun) stopLoad() (err error) {
-	if e.load != nil {
-		e.load.Cancel()
-		if err = e.load.Wait(); errors.Is(err, context.Canceled) {
-			err = nil
-		}
-		e.load = nil
-
-		end := time.Now().Add(e.r.o.Timeout + 2*time.Second)
-		for time.Now().Before(end) {
-			open := int64(0)
-			for _, s := range e.streams {
-				open += s.InFlight()
-			}
-			if open == 0 {
-				break
-			}
-			time.Sleep(10 * time.Millisecond)
-		}
+// stopLoad stops the schedules, waits for answers, and closes the clients.
+func (e *clusterRun) stopLoad() error {
+	if e.load == nil {
+		return nil
 	}
-
-	if e.tail != nil {
-		err = errors.Join(err, closeBoth(e.tail.p, e.tail.c))
-		e.tail = nil
+	e.load.Cancel()
+	err := e.load.Wait()
+	e.load = nil
+	e.await(context.Background(), func(s *stream) bool { return s.inFlight.Load() == 0 })
+	for _, s := range e.streams {
+		err = errors.Join(err, s.Client.Close())
 	}
-	return errors.Join(err, closeStreams(e.streams))
+	return err
 }
 
 // readAll reads every queue back from the leader and audits the trials.
@@ -512,7 +478,7 @@ func (e *clusterRun) readAll(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	found := stream.NewAudit(e.streams...)
+	found := newReadBack(e.streams...)
 	err = e.topics.EachQueue(ctx, addr, func(ctx context.Context, conn *remoting.Conn, q cluster.Queue) error {
 		return wire.ReadQueue(ctx, conn, q.Topic, q.ID, e.from[q.N], found)
 	})
@@ -541,22 +507,4 @@ func (e *clusterRun) readAll(ctx context.Context) error {
 		e.r.f.Notes = append(e.r.f.Notes, note)
 	}
 	return nil
-}
-
-// close stops the load and the cluster without an audit, and removes the stores unless Options.Keep is set. It also
-// works on a cluster that has only partly started.
-func (e *clusterRun) close() error {
-	err := e.stopLoad()
-	if e.net != nil {
-		err = errors.Join(err, e.net.Close())
-		e.net = nil
-	}
-	if e.t != nil {
-		err = errors.Join(err, e.t.Stop())
-		e.t = nil
-	}
-	if !e.r.o.Keep {
-		err = errors.Join(err, host.RemoveAll(e.dir))
-	}
-	return err
 }

@@ -14,7 +14,6 @@ import (
 	"sync"
 	"time"
 
-	"rmq/bench/internal/stream"
 	"rmq/client"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/run"
@@ -124,7 +123,7 @@ func javaError(why string) error {
 	case client.SendFlushDiskTimeout.String(),
 		client.SendFlushSlaveTimeout.String(),
 		client.SendSlaveNotAvailable.String():
-		return fmt.Errorf("%s: %w", why, stream.ErrStatus)
+		return fmt.Errorf("%s: %w", why, errStatus)
 	}
 	return errors.New(why)
 }
@@ -169,9 +168,5 @@ func (x *external) Close() error {
 	x.g.Cancel()
 	_ = x.in.Close()                   // the process may have exited already
 	_ = x.p.AwaitEnd(10 * time.Second) // its exit status does not matter: all messages have completed
-	err := x.g.Wait()
-	if errors.Is(err, context.Canceled) {
-		err = nil
-	}
-	return err
+	return x.g.Wait()
 }

@@ -6,8 +6,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"rmq/bench/internal/stream"
 )
 
 // Proves that a client in a process of its own answers every message once: as its process says, and with an error what
@@ -35,7 +33,7 @@ done
 	x.Send("bad", 0, []byte("b"), done)
 	require.EqualError(t, <-answers, "no such topic")
 	x.Send("late", 0, []byte("b"), done)
-	require.ErrorIs(t, <-answers, stream.ErrStatus)
+	require.ErrorIs(t, <-answers, errStatus)
 	x.Send("silent", 0, []byte("c"), done)
 	x.Send("end", 0, []byte("d"), done)
 	for range 2 {

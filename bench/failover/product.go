@@ -2,7 +2,6 @@ package failover
 
 import (
 	"context"
-	"errors"
 	"sync/atomic"
 	"time"
 
@@ -52,17 +51,15 @@ func (p *product) Send(topic string, _ int32, body []byte, done func(error)) {
 }
 
 func (p *product) Close() error {
-	return closeBoth(p.p, p.c)
+	return closeClient(p.c)
 }
 
 // tail is a group of consumers that follow all topics.
 type tail struct {
 	c    *client.Client
-	p    *client.PushConsumer
 	last atomic.Int64 // when the last message came
 	gap  atomic.Int64 // the longest time between two messages since takeGap
 	got  atomic.Int64 // messages received
-	take func(body []byte)
 }
 
 // newTail starts consumers at the end of all topics. They pass every body to take.
@@ -84,8 +81,8 @@ func newTail(
 		return nil, err
 	}
 
-	t := &tail{c: c, take: take}
-	t.p, err = c.NewPushConsumer(client.PushConsumerOptions{
+	t := &tail{c: c}
+	p, err := c.NewPushConsumer(client.PushConsumerOptions{
 		Group:       "rmqbench-failover-tail",
 		From:        client.FromLast,
 		BatchSize:   32,
@@ -109,15 +106,11 @@ func newTail(
 			return nil
 		},
 	})
-	if err == nil {
-		for _, topic := range topics {
-			if err = t.p.Subscribe(topic, client.Expression{}); err != nil {
-				break
-			}
-		}
+	for i := 0; i < len(topics) && err == nil; i++ {
+		err = p.Subscribe(topics[i], client.Expression{})
 	}
 	if err == nil {
-		err = t.p.Start(ctx)
+		err = p.Start(ctx)
 	}
 	if err != nil {
 		_ = c.Close(ctx) // the first error is the one to report
@@ -135,14 +128,9 @@ func (t *tail) takeGap(now int64) int64 {
 	return gap
 }
 
-// groupMember is a producer or a consumer.
-type groupMember interface {
-	Close(ctx context.Context) error
-}
-
-// closeBoth closes a producer or consumer, then its client.
-func closeBoth(member groupMember, c *client.Client) error {
+// closeClient closes a client with its producers and consumers.
+func closeClient(c *client.Client) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	return errors.Join(member.Close(ctx), c.Close(ctx))
+	return c.Close(ctx)
 }

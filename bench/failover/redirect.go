@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"rmq/bench/driver/wire"
-	"rmq/bench/internal/stream"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/run"
 	"rmq/remoting"
@@ -33,13 +32,12 @@ type redirect struct {
 	net     *remoting.Client
 	g       *run.Group
 	trouble chan struct{} // wakes look
+	probing sync.Map      // addresses with a try in flight
 
 	mu        sync.Mutex
 	conn      *remoting.Conn // to the current node; nil during a search
 	lastHeard time.Time
 	open      map[*sent]struct{} // messages that have not completed
-	conns     map[string]*remoting.Conn
-	probing   map[string]bool // addresses with a try in flight
 	closed    bool
 }
 
@@ -95,8 +93,6 @@ func newRedirect(
 		g:       run.New(context.WithoutCancel(ctx), "failover/redirect"),
 		trouble: make(chan struct{}, 1),
 		open:    map[*sent]struct{}{},
-		conns:   map[string]*remoting.Conn{},
-		probing: map[string]bool{},
 	}
 	r.g.Go("look", r.look)
 	r.g.Go("watch", r.watch)
@@ -152,7 +148,7 @@ func (r *redirect) finish(m *sent, c *remoting.Call) bool {
 	case code == protocol.ResponseSuccess:
 		r.end(m, nil)
 	case r.policy.stays && (code == protocol.ResponseFlushDiskTimeout || code == protocol.ResponseFlushSlaveTimeout):
-		r.end(m, fmt.Errorf("%v: %w", code, stream.ErrStatus))
+		r.end(m, fmt.Errorf("%v: %w", code, errStatus))
 	default:
 		return false
 	}
@@ -179,7 +175,7 @@ func (r *redirect) end(m *sent, err error) {
 	r.mu.Lock()
 	_, open := r.open[m]
 	delete(r.open, m)
-	if err == nil || errors.Is(err, stream.ErrStatus) {
+	if err == nil || errors.Is(err, errStatus) {
 		r.lastHeard = time.Now()
 	}
 	r.mu.Unlock()
@@ -266,34 +262,18 @@ func (r *redirect) oldest() (m *sent) {
 
 // try sends m to one node in the background. Each node has at most one try in flight.
 func (r *redirect) try(addr string, m *sent) {
-	r.mu.Lock()
-	if r.probing[addr] || r.closed {
-		r.mu.Unlock()
+	if _, busy := r.probing.LoadOrStore(addr, true); busy {
 		return
 	}
-	r.probing[addr] = true
-	conn := r.conns[addr]
-	r.mu.Unlock()
-
-	over := func() {
-		r.mu.Lock()
-		r.probing[addr] = false
-		r.mu.Unlock()
-	}
 	r.g.Go("try", func(ctx context.Context) error {
-		if conn == nil || isDone(conn) {
-			var err error
-			if conn, err = r.net.Dial(ctx, addr); err != nil {
-				over()
-				return nil //nolint:nilerr // look tries again
-			}
-			r.mu.Lock()
-			r.conns[addr] = conn
-			r.mu.Unlock()
+		conn, err := r.net.Conn(ctx, addr)
+		if err != nil {
+			r.probing.Delete(addr)
+			return nil //nolint:nilerr // look tries again
 		}
 
 		done := func(c *remoting.Call) {
-			over()
+			r.probing.Delete(addr)
 			if r.finish(m, c) {
 				r.settle(conn)
 			} else if errors.Is(c.Err, remoting.ErrTimeout) {
@@ -307,7 +287,7 @@ func (r *redirect) try(addr string, m *sent) {
 			Done:    done,
 		}
 		if conn.Start(call) != nil {
-			over()
+			r.probing.Delete(addr)
 		}
 		return nil
 	})
@@ -328,16 +308,6 @@ func (r *redirect) settle(conn *remoting.Conn) {
 	}
 }
 
-// isDone reports whether the connection has ended.
-func isDone(c *remoting.Conn) bool {
-	select {
-	case <-c.Done():
-		return true
-	default:
-		return false
-	}
-}
-
 func (r *redirect) Close() error {
 	r.mu.Lock()
 	r.closed = true
@@ -348,10 +318,7 @@ func (r *redirect) Close() error {
 	}
 	err := r.net.Close()
 	r.g.Cancel()
-	if e := r.g.Wait(); e != nil && !errors.Is(e, context.Canceled) {
-		err = errors.Join(err, e)
-	}
-	return err
+	return errors.Join(err, r.g.Wait())
 }
 
 // byRoute returns a find function that queries the NameServer for the leader at each call.

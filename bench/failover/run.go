@@ -297,6 +297,12 @@ func Run(ctx context.Context, o Options) (*results.Failover, error) {
 	return r.f, errors.Join(err, results.WriteFailover(o.OutDir, r.f))
 }
 
+// skip records and reports a part of the run that is left out.
+func (r *failoverRun) skip(what, why string) {
+	r.f.Skipped = append(r.f.Skipped, results.FailoverSkip{What: what, Reason: why})
+	r.o.say("SKIPPED: %s: %s", what, why)
+}
+
 // all runs the trials of all events. Those that need a rig get clusters of their own.
 func (r *failoverRun) all(ctx context.Context) error {
 	type job struct {
@@ -306,27 +312,16 @@ func (r *failoverRun) all(ctx context.Context) error {
 	jobs := map[rig][]job{}
 	for _, e := range r.o.Events {
 		if why := r.o.cannot(e); why != "" {
-			skip := results.FailoverSkip{What: "event " + e, Reason: why}
-			r.f.Skipped = append(r.f.Skipped, skip)
-			r.o.say("SKIPPED: event %s: %s", e, why)
+			r.skip("event "+e, why)
 			continue
 		}
-		trials := r.o.Others
-		if e == results.FailKill {
-			trials = r.o.Trials
-		}
 		needs := rigOf(e)
-		for n := range trials {
+		for n := range r.o.trialsOf(e) {
 			jobs[needs] = append(jobs[needs], job{e, n + 1})
 		}
 	}
 	if r.o.JavaClient == "" {
-		skip := results.FailoverSkip{
-			What:   "client " + clientJava,
-			Reason: "no command of one was given (--java-client); `make bench-failover` builds one",
-		}
-		r.f.Skipped = append(r.f.Skipped, skip)
-		r.o.say("SKIPPED: %s: %s", skip.What, skip.Reason)
+		r.skip("client "+clientJava, "no command of one was given (--java-client); `make bench-failover` builds one")
 	}
 
 	for _, with := range []rig{noRig, linkRig, diskRig} {
@@ -335,38 +330,26 @@ func (r *failoverRun) all(ctx context.Context) error {
 		r.rng.Shuffle(len(part), func(i, j int) {
 			part[i], part[j] = part[j], part[i]
 		})
-		var e *clusterRun
-		for i, j := range part {
-			if err := ctx.Err(); err != nil {
-				if e != nil {
-					err = errors.Join(context.Cause(ctx), e.end(context.WithoutCancel(ctx)))
-				}
+		for len(part) > 0 {
+			if ctx.Err() != nil {
+				return context.Cause(ctx)
+			}
+			e, err := r.begin(ctx, with)
+			if err != nil {
 				return err
 			}
-
-			if e == nil {
-				var err error
-				if e, err = r.begin(ctx, with); err != nil {
-					return err
-				}
-			}
-			if err := e.trial(ctx, j.event, j.n); err != nil {
-				err = fmt.Errorf("%s %d: %w", j.event, j.n, err)
-				return errors.Join(err, e.end(context.WithoutCancel(ctx)))
-			}
-			if err := results.WriteFailover(r.o.OutDir, r.f); err != nil {
-				return errors.Join(err, e.end(ctx))
-			}
-
 			// The next trial reuses the cluster unless its log has reached MaxLog.
-			more := i+1 < len(part)
-			if more && e.t.Log(ctx) < r.o.MaxLog {
-				continue
+			for more := true; more; more = len(part) > 0 && e.t.Log(ctx) < r.o.MaxLog {
+				j := part[0]
+				part = part[1:]
+				if err := e.trial(ctx, j.event, j.n); err != nil {
+					err = fmt.Errorf("%s %d: %w", j.event, j.n, err)
+					return errors.Join(err, e.end(context.WithoutCancel(ctx)))
+				}
 			}
 			if err := e.end(ctx); err != nil {
 				return err
 			}
-			e = nil
 		}
 	}
 	return nil
@@ -399,7 +382,7 @@ func (e *clusterRun) trial(ctx context.Context, event string, n int) error {
 		e.tail.takeGap(e.clock())
 	}
 
-	o.say("%s %d of %s: %s leads", event, n, e.r.count(event), from)
+	o.say("%s %d of %d: %s leads", event, n, o.trialsOf(event), from)
 	wall, err := e.t.Strike(ctx, event)
 	if err != nil {
 		return err
@@ -408,10 +391,6 @@ func (e *clusterRun) trial(ctx context.Context, event string, n int) error {
 
 	after := e.observe(ctx, event, at)
 
-	gap := int64(0)
-	if e.tail != nil {
-		gap = e.tail.takeGap(e.clock())
-	}
 	t := &results.FailoverTrial{
 		Event:    event,
 		N:        n,
@@ -421,7 +400,7 @@ func (e *clusterRun) trial(ctx context.Context, event string, n int) error {
 		LogBytes: logBytes,
 	}
 	if e.tail != nil {
-		t.ConsumerMS = results.Ptr(float64(gap) / 1e6)
+		t.ConsumerMS = results.Ptr(float64(e.tail.takeGap(e.clock())) / 1e6)
 	}
 
 	if termBefore != nil {
@@ -444,7 +423,8 @@ func (e *clusterRun) trial(ctx context.Context, event string, n int) error {
 		return err
 	}
 
-	e.await(ctx, at+int64(after))
+	ended := at + int64(after)
+	e.await(ctx, func(s *stream) bool { return s.Answered(ended-int64(longestWait+patience), ended) })
 	e.book(t, at, after)
 	if offPace != "" {
 		t.Void = offPace
@@ -456,7 +436,7 @@ func (e *clusterRun) trial(ctx context.Context, event string, n int) error {
 		event, n,
 		msText(first.NextAckMS), msText(first.WindowMS), sickText(t), msText(t.ConsumerMS),
 		t.HealS, voidText(t.Void))
-	return ctx.Err()
+	return errors.Join(ctx.Err(), results.WriteFailover(o.OutDir, e.r.f))
 }
 
 // observe waits for the end of a trial whose event began at at, and returns its length.
@@ -476,10 +456,10 @@ func (e *clusterRun) observe(ctx context.Context, event string, at int64) time.D
 	// longestWait.
 	run.Sleep(ctx, after, nil)
 	waited := after
-	for ctx.Err() == nil && waited < longestWait && !e.served(at) {
+	for ctx.Err() == nil && waited < longestWait && !e.streams[0].Served(at) {
 		run.Sleep(ctx, 20*time.Millisecond, nil)
 		after = waited + o.After
-		if e.served(at) {
+		if e.streams[0].Served(at) {
 			run.Sleep(ctx, o.After, nil)
 		}
 		waited = time.Duration(e.clock() - at)
@@ -528,28 +508,22 @@ func voidText(why string) string {
 	return ": VOID, " + why
 }
 
-// count returns the number of trials of an event, as text.
-func (r *failoverRun) count(event string) string {
+// trialsOf returns the number of trials of an event.
+func (o *Options) trialsOf(event string) int {
 	if event == results.FailKill {
-		return fmt.Sprint(r.o.Trials)
+		return o.Trials
 	}
-	return fmt.Sprint(r.o.Others)
+	return o.Others
 }
 
-// await returns when every message due before t has been answered, or its time is up.
-func (e *clusterRun) await(ctx context.Context, t int64) {
+// await returns when every stream has its answers, or the time for those is up.
+func (e *clusterRun) await(ctx context.Context, answered func(*stream) bool) {
 	end := e.clock() + int64(e.r.o.Timeout+2*time.Second)
 	for _, s := range e.streams {
-		for ctx.Err() == nil && e.clock() < end && !s.Answered(t-int64(longestWait+patience), t) {
+		for ctx.Err() == nil && e.clock() < end && !answered(s) {
 			run.Sleep(ctx, 20*time.Millisecond, nil)
 		}
 	}
-}
-
-// served reports whether the first client has had an ack of a message that was sent after t.
-func (e *clusterRun) served(t int64) bool {
-	_, ok := e.streams[0].Served(t)
-	return ok
 }
 
 // book adds each client's figures to a trial, and marks the trial void if the log or the load was too small.

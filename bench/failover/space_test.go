@@ -6,7 +6,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/bench/internal/stream"
 	"rmq/internal/lab/ledger"
 	"rmq/internal/vfs"
 	"rmq/results"
@@ -47,10 +46,10 @@ func TestRetentionIsNoLoss(t *testing.T) {
 	for _, removed := range []int64{0, 4096} {
 		f := &results.Failover{}
 		e := &clusterRun{r: &failoverRun{f: f}}
-		e.streams = []*stream.Stream{answeredWith(t, make([]error, 5000))}
+		e.streams = []*stream{answeredWith(t, make([]error, 5000))}
 		res := &results.FailoverTrial{At: e.began.Add(2 * time.Second), AfterS: 1, Clients: make([]results.FailoverClientTrial, 1)}
 		e.trials = []*results.FailoverTrial{res}
-		found := stream.NewAudit(e.streams...)
+		found := newReadBack(e.streams...)
 		for n := int64(1500); n < 5000; n++ {
 			found.ByRun[7].Take(n, nil)
 		}

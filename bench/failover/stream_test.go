@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/bench"
-	"rmq/bench/internal/stream"
 	"rmq/client"
 	"rmq/internal/run"
 	"rmq/remoting/protocol"
@@ -55,14 +54,14 @@ func (c *scripted) Send(_ string, _ int32, _ []byte, done func(error)) {
 }
 
 // answeredWith returns a stream of run 7 that began at time 0, with a message each millisecond for each response.
-func answeredWith(t *testing.T, responses []error) *stream.Stream {
+func answeredWith(t *testing.T, responses []error) *stream {
 	c := &scripted{responses, run.New(t.Context(), "load")}
 	now := -int64(time.Millisecond)
 	clock := func() int64 {
 		now += int64(time.Millisecond)
 		return now
 	}
-	s := &stream.Stream{Client: c, RunID: 7, Rate: 1000, Window: 1, Size: bench.HeaderBytes, Topics: []string{"T"}, Queues: 1, Clock: clock}
+	s := &stream{Client: c, RunID: 7, Rate: 1000, Window: 1, Size: bench.HeaderBytes, Topics: []string{"T"}, Queues: 1, Clock: clock}
 	s.Begin(c.load)
 	require.NoError(t, c.load.Wait())
 	return s

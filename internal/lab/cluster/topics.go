@@ -32,7 +32,7 @@ func (t Topics) Make(ctx context.Context, addr, attributes string) error {
 
 	// Requests that wait together share one save of the broker's topic table.
 	const together = 64
-	return repeat.Each(ctx, "make topics at "+addr, together, len(t.Names), func(ctx context.Context, i int) error {
+	return repeat.Each(ctx, "topics", together, len(t.Names), func(ctx context.Context, i int) error {
 		req := Request(protocol.RequestUpdateAndCreateTopic, protocol.CreateTopicHeader{
 			Topic:           t.Names[i],
 			DefaultTopic:    "TBW102",
@@ -42,8 +42,10 @@ func (t Topics) Make(ctx context.Context, addr, attributes string) error {
 			TopicFilterType: "SINGLE_TAG",
 			Attributes:      attributes,
 		})
-		_, err := Call(ctx, t.Client, addr, req)
-		return err
+		if _, err := Call(ctx, t.Client, addr, req); err != nil {
+			return fmt.Errorf("make topics at %s: %w", addr, err)
+		}
+		return nil
 	})
 }
 

@@ -65,5 +65,5 @@ func Each(ctx context.Context, name string, goroutines, n int, f func(ctx contex
 			return err
 		})
 	}
-	return g.Wait()
+	return errors.Unwrap(g.Wait()) // without the name of the goroutine
 }

@@ -1,6 +1,4 @@
-// Package stream is the load of package failover: one client that sends on a
-// schedule, the times of its messages for [results.AnalyseFailover], and the audit of those that are read back.
-package stream
+package failover
 
 import (
 	"context"
@@ -16,12 +14,6 @@ import (
 	"rmq/results"
 )
 
-// Client is the exported interface of that name in package failover, which imports this one.
-type Client interface {
-	Send(topic string, queue int32, body []byte, done func(error))
-	Close() error
-}
-
 // message records the times of one message.
 type message struct {
 	sent, done atomic.Int64 // ns of the run's clock; 0: not yet
@@ -30,7 +22,7 @@ type message struct {
 
 // States of a message.
 const (
-	pending = iota
+	unanswered = iota
 	acked
 	failed
 	unknown // it may be stored
@@ -38,18 +30,18 @@ const (
 
 // unknownOutcome reports whether err leaves the fate of a message open after all retries of the client.
 func unknownOutcome(err error) bool {
-	return errors.As(err, new(*client.UnknownOutcomeError)) || errors.Is(err, ErrStatus)
+	return errors.As(err, new(*client.UnknownOutcomeError)) || errors.Is(err, errStatus)
 }
 
-// ErrStatus is wrapped in the error of a message that a client reports as stored, but less safely than promised.
-var ErrStatus = errors.New("stored, and its safety is unknown")
+// errStatus is wrapped in the error of a message that a client reports as stored, but less safely than promised.
+var errStatus = errors.New("stored, and its safety is unknown")
 
-// chunkMessages is the unit by which Stream.chunks grows. A chunk never moves, so a *message stays valid.
+// chunkMessages is the unit by which stream.chunks grows. A chunk never moves, so a *message stays valid.
 const chunkMessages = 1 << 12
 
-// Stream is one client with its schedule: message n is due at start + n / Rate, whatever became of those before.
+// stream is one client with its schedule: message n is due at start + n / Rate, whatever became of those before.
 // Set the exported fields, then call Begin.
-type Stream struct {
+type stream struct {
 	Name   string
 	Client Client
 	RunID  uint64
@@ -74,12 +66,12 @@ type Stream struct {
 }
 
 // Due returns the due time of message n on the run's clock.
-func (s *Stream) Due(n int64) int64 {
+func (s *stream) Due(n int64) int64 {
 	return s.start + int64(float64(n)*1e9/s.Rate)
 }
 
 // at returns message n, making room for it.
-func (s *Stream) at(n int64) *message {
+func (s *stream) at(n int64) *message {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for int(n/chunkMessages) >= len(s.chunks) {
@@ -90,44 +82,29 @@ func (s *Stream) at(n int64) *message {
 }
 
 // Count returns the number of messages so far.
-func (s *Stream) Count() int64 {
+func (s *stream) Count() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.n
 }
 
 // Begin starts the schedule and its sender.
-func (s *Stream) Begin(g *run.Group) {
+func (s *stream) Begin(g *run.Group) {
 	s.start = s.Clock()
 	s.room = make(chan struct{}, 1)
 	g.Go(s.Name, s.run)
 }
 
 // run sends messages as they fall due, until ctx ends. A full window delays them, and the delay counts as latency.
-func (s *Stream) run(ctx context.Context) error {
+func (s *stream) run(ctx context.Context) error {
 	pay := ledger.NewPayload(s.RunID, s.Size, 1, s.RunID)
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
-
-	for n := int64(0); ; {
-		if ctx.Err() != nil {
-			return nil
-		}
+	for n := int64(0); ctx.Err() == nil; {
 		if wait := s.Due(n) - s.Clock(); wait > 0 {
-			timer.Reset(time.Duration(wait))
-			select {
-			case <-ctx.Done():
-				return nil
-			case <-timer.C:
-			}
+			run.Sleep(ctx, time.Duration(wait), nil)
 			continue
 		}
 		if s.inFlight.Load() >= s.Window {
-			select {
-			case <-ctx.Done():
-				return nil
-			case <-s.room:
-			}
+			run.Sleep(ctx, time.Hour, s.room)
 			continue
 		}
 
@@ -147,11 +124,12 @@ func (s *Stream) run(ctx context.Context) error {
 		})
 		n++
 	}
+	return nil
 }
 
 // answered records the outcome of m. It may be called from any goroutine.
-func (s *Stream) answered(m *message, err error) {
-	// Store the time first: readers load it once the state is no longer pending.
+func (s *stream) answered(m *message, err error) {
+	// Store the time first: readers load it once the state is no longer unanswered.
 	m.done.Store(max(1, s.Clock()))
 	if err != nil {
 		if unknownOutcome(err) {
@@ -175,7 +153,7 @@ func (s *Stream) answered(m *message, err error) {
 }
 
 // TakeFailure returns the first error since the last call.
-func (s *Stream) TakeFailure() string {
+func (s *stream) TakeFailure() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f := s.failure
@@ -184,13 +162,13 @@ func (s *Stream) TakeFailure() string {
 }
 
 // First returns the number of the first message due at t or later.
-func (s *Stream) First(t int64) int64 {
+func (s *stream) First(t int64) int64 {
 	n := math.Ceil(float64(t-s.start) * s.Rate / 1e9)
 	return max(0, int64(n))
 }
 
 // Samples returns the messages due from two seconds before the event at t until t + after, with times relative to t.
-func (s *Stream) Samples(t int64, after time.Duration) (out []results.FailoverSample) {
+func (s *stream) Samples(t int64, after time.Duration) (out []results.FailoverSample) {
 	from := s.First(t - int64(2*time.Second))
 	to := s.First(t + int64(after))
 	made := s.Count()
@@ -203,7 +181,7 @@ func (s *Stream) Samples(t int64, after time.Duration) (out []results.FailoverSa
 		if n < made { // else the window was full until the end
 			m := s.at(n)
 			x.Sent = m.sent.Load() - t
-			if state := m.state.Load(); state != pending {
+			if state := m.state.Load(); state != unanswered {
 				x.Done = m.done.Load() - t
 				x.Failed = state != acked
 				x.Unknown = state == unknown
@@ -216,41 +194,34 @@ func (s *Stream) Samples(t int64, after time.Duration) (out []results.FailoverSa
 
 // Lag returns how long ago the oldest unanswered message fell due, and the total number of acknowledged messages.
 // For one goroutine.
-func (s *Stream) Lag(now int64) (lag time.Duration, acks int64) {
+func (s *stream) Lag(now int64) (lag time.Duration, acks int64) {
 	made := s.Count()
-	for s.settled < made && s.at(s.settled).state.Load() != pending {
+	for s.settled < made && s.at(s.settled).state.Load() != unanswered {
 		s.settled++
 	}
 	lag = time.Duration(max(0, now-s.Due(s.settled)))
 	return lag, s.acks.Load()
 }
 
-// Acks returns the number of acknowledged messages.
-func (s *Stream) Acks() int64 { return s.acks.Load() }
-
-// InFlight returns the number of messages without a response.
-func (s *Stream) InFlight() int64 { return s.inFlight.Load() }
-
 // Answered reports whether every message due from one time until before another has its response.
-func (s *Stream) Answered(from, to int64) bool {
+func (s *stream) Answered(from, to int64) bool {
 	made := s.Count()
 	for n := s.First(from); n < s.First(to); n++ {
-		if n >= made || s.at(n).state.Load() == pending {
+		if n >= made || s.at(n).state.Load() == unanswered {
 			return false
 		}
 	}
 	return true
 }
 
-// Served returns the time of the first acknowledgement of a message that was sent at t or later, if there is one.
-func (s *Stream) Served(t int64) (at int64, ok bool) {
-	at = math.MaxInt64
+// Served reports whether a message that was sent at t or later has been acknowledged.
+func (s *stream) Served(t int64) bool {
 	made := s.Count()
 	for n := s.First(t - int64(time.Second)); n < made; n++ {
 		m := s.at(n)
 		if m.sent.Load() >= t && m.state.Load() == acked {
-			at = min(at, m.done.Load())
+			return true
 		}
 	}
-	return at, at < math.MaxInt64
+	return false
 }

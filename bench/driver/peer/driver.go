@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -140,10 +141,6 @@ func (d *Driver) described(c results.Cell) results.Target {
 
 // Open implements [bench.Driver].
 func (d *Driver) Open(ctx context.Context, c bench.Config) (_ bench.Session, err error) {
-	if l, ok := d.System.(Loader); ok {
-		return d.load(ctx, l, c)
-	}
-
 	workers := max(1, c.Workers)
 	s := &session{
 		driver: d,
@@ -165,8 +162,10 @@ func (d *Driver) Open(ctx context.Context, c bench.Config) (_ bench.Session, err
 		addr = s.server.Addr
 	}
 	s.addr = addr
-	s.client, err = d.join(ctx, s.server, addr, c.Cell, c.Topics)
-	return s, err
+	if l, ok := d.System.(Loader); ok {
+		return s.load(ctx, l)
+	}
+	return s, s.server.again(ctx, joinTimeout, func() error { return s.join(ctx) })
 }
 
 // serve returns the server for a cell. It thaws a frozen one or starts a new one.
@@ -256,34 +255,22 @@ func (d *Driver) Close() error {
 }
 
 // load opens the session of a [Loader], on a server of the driver or on an external cluster.
-func (d *Driver) load(ctx context.Context, l Loader, c bench.Config) (bench.Session, error) {
-	h := &held{driver: d, cell: c, expiry: run.New(context.WithoutCancel(ctx), "expire")}
-	addr := c.Cell.Extra["target"]
+func (s *session) load(ctx context.Context, l Loader) (bench.Session, error) {
+	h := &held{holder: s}
+	server := s.server
 	var frozen []int
-	if addr == "" {
-		var err error
-		if h.server, err = d.serve(ctx, c); err != nil {
-			return nil, err
-		}
-		addr = h.server.Addr
-		if h.server.warm() && h.server.Nodes > 1 {
-			frozen = h.server.pids()
-		}
+	if server != nil && server.warm() && server.Nodes > 1 {
+		frozen = server.pids()
 	}
-
-	err := h.server.again(ctx, joinTimeout, func() error {
-		s, err := l.Load(ctx, addr, frozen, c)
-		if err == nil {
-			h.Session = s
-		}
+	err := server.again(ctx, joinTimeout, func() (err error) {
+		h.Session, err = l.Load(ctx, cmp.Or(s.cell.Cell.Extra["target"], s.addr), frozen, s.cell)
 		return err
 	})
 	if err != nil {
-		return nil, errors.Join(err, h.rest())
+		return nil, err
 	}
-	if e, ok := d.System.(Expiring); ok && h.server != nil && h.server.Retain > 0 {
-		server := h.server
-		h.expiry.Go("expire", func(ctx context.Context) error {
+	if e, ok := l.(Expiring); ok && server != nil && server.Retain > 0 {
+		s.group.Go("expire", func(ctx context.Context) error {
 			for range run.Ticks(ctx, time.Second) {
 				e.Expire(server)
 			}
@@ -296,41 +283,33 @@ func (d *Driver) load(ctx context.Context, l Loader, c bench.Config) (bench.Sess
 // held is the session of a [Loader] with the server that it loads.
 type held struct {
 	bench.Session
-	driver *Driver
-	cell   bench.Config
-	server *Server // nil for an external cluster, and once closed
-	expiry *run.Group
-	prober *session // of the same server; nil without a fault
+	holder *session // has the server, and a client only for a fault
 }
 
 func (h *held) Abilities() bench.SessionAbilities {
 	can := bench.AbilitiesOf(h.Session)
-	can.Target = new(h.driver.described(h.cell.Cell))
-	can.Fault = h.fault
+	can.Target = new(h.holder.describe())
+	can.Fault = h.holder.fault
 	return can
 }
 
 func (h *held) Counters() bench.Counters {
 	c := h.Session.Counters()
-	if h.server != nil {
-		c.CompileNanos = h.server.compilers.Nanos()
+	if s := h.holder.server; s != nil {
+		c.CompileNanos = s.compilers.Nanos()
 	}
 	return c
 }
 
-// Close implements [bench.Session]. The server stays and is frozen.
-func (h *held) Close() error {
-	err := h.Session.Close()
-	if h.prober != nil {
-		err = errors.Join(err, h.prober.Close())
+// Verify implements [bench.Session].
+func (h *held) Verify(ctx context.Context, a *bench.Auditor) error {
+	if err := h.holder.restart(ctx); err != nil {
+		return err
 	}
-	return errors.Join(err, h.rest())
+	return h.Session.Verify(ctx, a)
 }
 
-// rest hands the server back to the driver. A second call does nothing.
-func (h *held) rest() error {
-	s := h.server
-	h.server = nil
-	h.expiry.Cancel()
-	return errors.Join(h.expiry.Wait(), h.driver.rest(s, h.cell))
+// Close implements [bench.Session]. The server stays and is frozen.
+func (h *held) Close() error {
+	return errors.Join(h.Session.Close(), h.holder.Close())
 }

@@ -13,7 +13,6 @@ import (
 	"rmq/bench"
 	"rmq/internal/factor"
 	"rmq/internal/lab/cluster"
-	"rmq/internal/run"
 	"rmq/results"
 )
 
@@ -56,6 +55,9 @@ type victim struct {
 
 // fault implements [bench.SessionAbilities].Fault.
 func (s *session) fault(ctx context.Context) (bench.Victim, error) {
+	if err := s.connect(ctx); err != nil {
+		return bench.Victim{}, err
+	}
 	v := &victim{session: s, prober: s.newSender(nil)}
 	_, err := v.aim(ctx) // waits until another node could take over
 	armed := bench.Victim{Aim: v.aim, Recover: v.recover, Read: v.read, Rest: readRest}
@@ -91,7 +93,7 @@ func (v *victim) aim(ctx context.Context) (processes []bench.Process, _ error) {
 
 func (v *victim) recover(ctx context.Context) error {
 	if v.leader == nil {
-		return v.driver.startAgain(ctx, v.server, v.cell.Cell)
+		return v.startAgain(ctx)
 	}
 	_ = v.server.Finished(v.leader) // it was killed, and stays dead
 	return nil
@@ -145,21 +147,4 @@ func (v *victim) read(ctx context.Context, a *bench.Auditor) error {
 	}
 	_ = client.Close() // it only read, and one of its nodes may be gone
 	return err
-}
-
-// fault implements [bench.SessionAbilities].Fault through the [Client] of the system.
-func (h *held) fault(ctx context.Context) (bench.Victim, error) {
-	client, err := h.driver.Connect(ctx, h.driver.home, h.server.Addr, h.cell.Cell)
-	if err != nil {
-		return bench.Victim{}, err
-	}
-	h.prober = &session{
-		driver: h.driver,
-		server: h.server,
-		cell:   h.cell,
-		client: client,
-		addr:   h.server.Addr,
-		group:  run.New(context.WithoutCancel(ctx), "probes"),
-	}
-	return h.prober.fault(ctx)
 }

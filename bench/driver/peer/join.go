@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"rmq/internal/lab/repeat"
-	"rmq/results"
 )
 
 // again calls try until it succeeds: a new server may report that it is ready before it listens, and a group elects
@@ -26,24 +25,34 @@ func (s *Server) again(ctx context.Context, patience time.Duration, try func() e
 	})
 }
 
-// join connects with the servers at addr and makes the topics.
-func (d *Driver) join(
-	ctx context.Context,
-	s *Server,
-	addr string,
-	c results.Cell,
-	topics []string,
-) (client Client, err error) {
-	err = s.again(ctx, joinTimeout, func() error {
-		fresh, err := d.Connect(ctx, d.home, addr, c)
-		if err != nil {
-			return err
-		}
-		if err := fresh.MakeTopics(ctx, topics); err != nil {
-			return errors.Join(fmt.Errorf("make topics: %w", err), fresh.Close())
-		}
-		client = fresh
+// connect gives the session a client, unless it has one.
+func (s *session) connect(ctx context.Context) error {
+	if s.client != nil {
 		return nil
-	})
-	return client, err
+	}
+	client, err := s.driver.Connect(ctx, s.driver.home, s.addr, s.cell.Cell)
+	if err == nil {
+		s.client = client
+	}
+	return err
+}
+
+// disconnect closes the client, if there is one.
+func (s *session) disconnect() (err error) {
+	if s.client != nil {
+		err = s.client.Close()
+		s.client = nil
+	}
+	return err
+}
+
+// join connects with the servers and makes the topics.
+func (s *session) join(ctx context.Context) error {
+	if err := s.connect(ctx); err != nil {
+		return err
+	}
+	if err := s.client.MakeTopics(ctx, s.cell.Topics); err != nil {
+		return errors.Join(fmt.Errorf("make topics: %w", err), s.disconnect())
+	}
+	return nil
 }

@@ -6,48 +6,50 @@ import (
 	"fmt"
 	"time"
 
-	"rmq/bench"
 	"rmq/internal/run"
-	"rmq/results"
 )
 
-// restart kills all processes of a server, starts them again, and returns when they acknowledge a message.
-func (d *Driver) restart(ctx context.Context, s *Server, c bench.Config) error {
-	for _, p := range s.processes {
+// restart kills all processes of the server if the cell asks for that, and starts them again. It leaves no client.
+func (s *session) restart(ctx context.Context) error {
+	if s.cell.Restart == nil {
+		return nil
+	}
+	if err := errors.Join(s.closeProducers(), s.disconnect()); err != nil {
+		return err
+	}
+	for _, p := range s.server.processes {
 		p.Kill()
 	}
-	return c.Restart(ctx, func(ctx context.Context) error { return d.startAgain(ctx, s, c.Cell) })
+	return s.cell.Restart(ctx, s.startAgain)
 }
 
-// startAgain starts the killed processes of a server, and returns when they acknowledge a message. Like a service manager,
+// startAgain starts the killed processes of the server, and returns when they acknowledge a message. Like a service manager,
 // it restarts a process that ends meanwhile: some end when another one is not ready yet.
-func (d *Driver) startAgain(ctx context.Context, s *Server, c results.Cell) error {
-	s.dark = true
-	c.Extra = nil // the message goes to an ordinary topic
-	return s.kept(ctx, startTimeout, func() error { return d.answers(ctx, s.Addr, c) })
+func (s *session) startAgain(ctx context.Context) error {
+	s.server.dark = true
+	return s.server.kept(ctx, startTimeout, func() error { return s.answers(ctx) })
 }
 
 // answerTimeout bounds one attempt to get an acknowledgement after a restart.
 const answerTimeout = 10 * time.Second
 
-// answers returns nil if the system acknowledges a message again.
-func (d *Driver) answers(ctx context.Context, addr string, c results.Cell) error {
+// answers returns nil if the system acknowledges a message of a new client.
+func (s *session) answers(ctx context.Context) error {
 	const topic = "after"
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 
-	// The probe goes to a topic of its own, so that it stays out of the messages that are read back.
-	client, err := d.Connect(ctx, d.home, addr, c)
-	if err != nil {
+	// The probe goes to an ordinary topic of its own, so that it stays out of the messages that are read back.
+	prober := &session{driver: s.driver, addr: s.addr, cell: s.cell}
+	prober.cell.Topics = []string{topic}
+	prober.cell.Cell.Extra = nil
+	if err := prober.join(ctx); err != nil {
 		return err
 	}
 	defer func() {
-		_ = client.Close()
+		_ = prober.disconnect()
 	}() // it only probed
-	if err := client.MakeTopics(ctx, []string{topic}); err != nil {
-		return err
-	}
-	p, err := client.Producer(ctx)
+	p, err := prober.client.Producer(ctx)
 	if err != nil {
 		return err
 	}
@@ -61,7 +63,7 @@ func (d *Driver) answers(ctx context.Context, addr string, c results.Cell) error
 		answer <- err
 	})
 	m.Topic = topic
-	m.Body = make([]byte, max(c.SizeBytes, 8))
+	m.Body = make([]byte, max(s.cell.Cell.SizeBytes, 8))
 	p.Send(m)
 	select {
 	case err = <-answer:
@@ -71,30 +73,4 @@ func (d *Driver) answers(ctx context.Context, addr string, c results.Cell) error
 	m.Release()
 	g.Cancel()
 	return errors.Join(err, g.Wait())
-}
-
-// restart kills the server and gives the session a client of the new one.
-func (s *session) restart(ctx context.Context) error {
-	if err := errors.Join(s.closeProducers(), s.client.Close()); err != nil {
-		return err
-	}
-	s.client = nil
-	if err := s.driver.restart(ctx, s.server, s.cell); err != nil {
-		return err
-	}
-	client, err := s.driver.Connect(ctx, s.driver.home, s.addr, s.cell.Cell)
-	if err == nil {
-		s.client = client
-	}
-	return err
-}
-
-// Verify implements [bench.Session].
-func (h *held) Verify(ctx context.Context, a *bench.Auditor) error {
-	if h.cell.Restart != nil {
-		if err := h.driver.restart(ctx, h.server, h.cell); err != nil {
-			return err
-		}
-	}
-	return h.Session.Verify(ctx, a)
 }

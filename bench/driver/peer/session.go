@@ -205,10 +205,11 @@ func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
 	if err := s.consumers.stop(); err != nil {
 		return err
 	}
-	if s.cell.Restart != nil {
-		if err := s.restart(ctx); err != nil {
-			return err
-		}
+	if err := s.restart(ctx); err != nil {
+		return err
+	}
+	if err := s.connect(ctx); err != nil {
+		return err
 	}
 
 	a.NoScan("read back through its own client")
@@ -258,13 +259,10 @@ func (s *session) Close() error {
 	s.group.Cancel()
 	errs = append(errs, s.group.Wait())
 
-	if s.client != nil {
-		if !s.cell.Kills() {
-			errs = append(errs, s.client.RemoveTopics(ctx, s.cell.Topics))
-		}
-		errs = append(errs, s.client.Close())
-		s.client = nil
+	if s.client != nil && !s.cell.Kills() {
+		errs = append(errs, s.client.RemoveTopics(ctx, s.cell.Topics))
 	}
+	errs = append(errs, s.disconnect())
 	errs = append(errs, s.driver.rest(s.server, s.cell))
 	s.server = nil
 	return errors.Join(errs...)

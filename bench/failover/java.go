@@ -11,9 +11,10 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
 
+	"rmq/bench/internal/pending"
 	"rmq/client"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/run"
@@ -32,10 +33,8 @@ type external struct {
 	out   chan string   // lines to the process; room for all that may be in flight
 	ready chan struct{} // closed when the process has printed READY
 
-	mu     sync.Mutex
-	next   int64                  // the last ID used
-	open   map[string]func(error) // callbacks of the unanswered messages, by ID
-	closed error                  // once set, Send fails with it
+	last atomic.Int64 // the last ID used
+	open pending.Sends[string]
 }
 
 // newExternal starts the process of a client; command is words separated by blanks. Output other than answers goes to
@@ -49,7 +48,6 @@ func newExternal(
 	x = &external{
 		out:   make(chan string, 2*window),
 		ready: make(chan struct{}),
-		open:  map[string]func(error){},
 	}
 	// The process outlives ctx: Close ends it by closing its input.
 	args := append(words[1:], nameServer)
@@ -67,7 +65,7 @@ func newExternal(
 	x.g.Go("end", func(context.Context) error {
 		<-x.p.Done()
 		x.g.Cancel()
-		x.end(fmt.Errorf("%s has ended; see %s", filepath.Base(words[0]), x.p.Log))
+		x.open.Fail(fmt.Errorf("%s has ended; see %s", filepath.Base(words[0]), x.p.Log))
 		return nil
 	})
 
@@ -85,16 +83,10 @@ func newExternal(
 }
 
 func (x *external) Send(topic string, _ int32, body []byte, done func(error)) {
-	x.mu.Lock()
-	if x.closed != nil {
-		x.mu.Unlock()
-		done(x.closed)
+	id := strconv.FormatInt(x.last.Add(1), 10)
+	if !x.open.Add(id, done) {
 		return
 	}
-	x.next++
-	id := strconv.FormatInt(x.next, 10)
-	x.open[id] = done
-	x.mu.Unlock()
 
 	encoded := base64.StdEncoding.EncodeToString(body)
 	x.out <- id + " " + topic + " " + encoded + "\n"
@@ -131,40 +123,18 @@ func javaError(why string) error {
 // handleLine handles a line that the process has printed, and reports whether it was an answer or READY.
 func (x *external) handleLine(line string) bool {
 	id, answer, _ := strings.Cut(line, " ")
-	x.mu.Lock()
-	done := x.open[id]
-	delete(x.open, id)
-	x.mu.Unlock()
-
 	switch {
-	case done != nil && answer == "OK":
-		done(nil)
-	case done != nil:
-		done(javaError(strings.TrimPrefix(answer, "ERR ")))
 	case id == "READY":
 		close(x.ready)
-	default:
-		return false
+		return true
+	case answer == "OK":
+		return x.open.Done(id, nil)
 	}
-	return true
-}
-
-// end fails all open messages with err and refuses new ones.
-func (x *external) end(err error) {
-	x.mu.Lock()
-	if x.closed == nil {
-		x.closed = err
-	}
-	open := x.open
-	x.open = map[string]func(error){}
-	x.mu.Unlock()
-	for _, done := range open {
-		done(err)
-	}
+	return x.open.Done(id, javaError(strings.TrimPrefix(answer, "ERR ")))
 }
 
 func (x *external) Close() error {
-	x.end(remoting.ErrClosed)
+	x.open.Fail(remoting.ErrClosed)
 	x.g.Cancel()
 	_ = x.in.Close()                   // the process may have exited already
 	_ = x.p.AwaitEnd(10 * time.Second) // its exit status does not matter: all messages have completed

@@ -13,11 +13,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmq/bench"
 	"rmq/bench/driver/peer"
+	"rmq/bench/internal/pending"
 	"rmq/internal/host"
 	"rmq/internal/run"
 	"rmq/results"
@@ -85,11 +86,9 @@ type Client struct {
 	out  *lines
 	pipe io.Closer
 
-	mu     sync.Mutex              // guards what follows
-	lanes  int                     // producers made so far
-	flying map[int64]*peer.Message // by id
-	next   int64                   // id of the next message
-	broken error                   // why nothing more is sent
+	lanes  atomic.Int64 // producers made so far
+	next   atomic.Int64 // id of the next message
+	flying pending.Sends[int64]
 
 	answers chan string // to requests other than send; closed when the program ends
 }
@@ -118,7 +117,6 @@ func Connect(ctx context.Context, program, addr string, c results.Cell) (_ *Clie
 		cell:    c,
 		out:     newLines(in),
 		pipe:    in,
-		flying:  map[int64]*peer.Message{},
 		answers: make(chan string, 1024),
 	}
 	x.group = run.New(context.WithoutCancel(ctx), "exec")
@@ -164,9 +162,9 @@ func (x *Client) read(out io.Reader) error {
 	for {
 		line, err := r.ReadString('\n')
 		if err != nil {
-			x.fail(fmt.Errorf("%s has ended", x.cmd.Path))
+			x.flying.Fail(fmt.Errorf("%s has ended", x.cmd.Path))
 			close(x.answers)
-			return nil //nolint:nilerr // fail has completed the messages in flight
+			return nil //nolint:nilerr // Fail has completed the messages in flight
 		}
 
 		// Answers to send come in any order and are matched by id. All others go to the one request that waits.
@@ -179,30 +177,13 @@ func (x *Client) read(out io.Reader) error {
 
 		number, text, _ := strings.Cut(rest, " ")
 		id, err := strconv.ParseInt(number, 10, 64)
-		x.mu.Lock()
-		m := x.flying[id]
-		delete(x.flying, id)
-		x.mu.Unlock()
-		switch {
-		case err != nil || m == nil:
-			x.fail(fmt.Errorf("%s answers a message that is not in flight: %q", x.cmd.Path, line))
-		case word == "fail":
-			m.Done(errors.New(text))
-		default:
-			m.Done(nil)
+		var outcome error
+		if word == "fail" {
+			outcome = errors.New(text)
 		}
-	}
-}
-
-// fail completes all messages in flight with err, and makes later sends fail.
-func (x *Client) fail(err error) {
-	x.mu.Lock()
-	flying := x.flying
-	x.flying = map[int64]*peer.Message{}
-	x.broken = err
-	x.mu.Unlock()
-	for _, m := range flying {
-		m.Done(err)
+		if err != nil || !x.flying.Done(id, outcome) {
+			x.flying.Fail(fmt.Errorf("%s answers a message that is not in flight: %q", x.cmd.Path, line))
+		}
 	}
 }
 
@@ -265,10 +246,7 @@ func (x *Client) each(ctx context.Context, want, request string, topics []string
 
 // Producer implements [peer.Client].
 func (x *Client) Producer(context.Context) (peer.Producer, error) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.lanes++
-	lane := strconv.Itoa(x.lanes - 1)
+	lane := strconv.FormatInt(x.lanes.Add(1)-1, 10)
 	return &producer{x: x, lane: lane}, nil
 }
 
@@ -299,20 +277,14 @@ type producer struct {
 // Send implements [peer.Producer].
 func (p *producer) Send(m *peer.Message) {
 	x := p.x
-	x.mu.Lock()
-	if err := x.broken; err != nil {
-		x.mu.Unlock()
-		m.Done(err)
+	id := x.next.Add(1) - 1
+	// Once it is in flight, a failure may hand m back to its sender.
+	p.line = p.appendSend(p.line[:0], id, m)
+	if !x.flying.Add(id, m.Answered) {
 		return
 	}
-	x.flying[x.next] = m
-	p.line = p.appendSend(p.line[:0], x.next, m)
-	x.next++
-	x.mu.Unlock()
-
-	// The write may wait for the program, which may wait until its answers are read. The reader needs mu for that.
 	if err := x.out.add(p.line); err != nil {
-		x.fail(err) // this completes m, too
+		x.flying.Fail(err) // this completes m, too
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"context"
 	"io"
 	"sync"
+
+	"rmq/internal/run"
 )
 
 // lines writes to the other program. Lines that come while a write is running share the next one, because a system
@@ -37,10 +39,7 @@ func (l *lines) add(line []byte) error {
 	if full {
 		return l.flush()
 	}
-	select {
-	case l.some <- struct{}{}:
-	default:
-	}
+	run.Wake(l.some)
 	return nil
 }
 

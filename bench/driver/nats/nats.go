@@ -5,13 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -19,6 +17,7 @@ import (
 
 	"rmq/bench"
 	"rmq/bench/driver/peer"
+	"rmq/bench/internal/pending"
 	"rmq/internal/lab/cluster"
 	"rmq/results"
 )
@@ -156,7 +155,12 @@ type client struct {
 // stream returns the name of the stream for a queue. A stream writes and syncs its messages one after the other, so
 // users who want more throughput divide a subject over streams, as other systems divide a topic into partitions.
 func stream(topic string, queue int32) string {
-	return topic + "_" + strconv.Itoa(int(queue))
+	return streamOf(peer.QueueName(topic, queue))
+}
+
+// streamOf is stream for a [peer.QueueName]. The name of a stream has no dot.
+func streamOf(queue string) string {
+	return strings.ReplaceAll(queue, ".", "_")
 }
 
 // MakeTopics implements [peer.Client]: each queue of a topic is a stream with one subject.
@@ -269,11 +273,11 @@ func (c *client) connect(batch bool) (peer.Producer, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &producer{conn: conn, pending: map[*nats.Msg]*peer.Message{}}
+	p := &producer{conn: conn}
 	p.js, err = jetstream.New(conn,
 		jetstream.WithPublishAsyncMaxPending(1<<17),
-		jetstream.WithPublishAsyncAckHandler(func(_ jetstream.JetStream, m *nats.Msg, _ *jetstream.PubAck) { p.done(m, nil) }),
-		jetstream.WithPublishAsyncErrHandler(func(_ jetstream.JetStream, m *nats.Msg, err error) { p.done(m, err) }),
+		jetstream.WithPublishAsyncAckHandler(func(_ jetstream.JetStream, m *nats.Msg, _ *jetstream.PubAck) { p.sent.Done(m, nil) }),
+		jetstream.WithPublishAsyncErrHandler(func(_ jetstream.JetStream, m *nats.Msg, err error) { p.sent.Done(m, err) }),
 	)
 	if err == nil && batch {
 		c.producers++
@@ -286,9 +290,7 @@ func (c *client) connect(batch bool) (peer.Producer, error) {
 type producer struct {
 	conn *nats.Conn
 	js   jetstream.JetStream
-
-	mu      sync.Mutex
-	pending map[*nats.Msg]*peer.Message
+	sent pending.Sends[*nats.Msg]
 }
 
 // subject returns the subject of a message in one queue of its topic.
@@ -301,34 +303,18 @@ func subject(m *peer.Message, queue int32) string {
 
 func (p *producer) Send(m *peer.Message) {
 	msg := &nats.Msg{Subject: subject(m, m.Queue), Data: m.Body}
-	p.mu.Lock()
-	p.pending[msg] = m
-	p.mu.Unlock()
-	if _, err := p.js.PublishMsgAsync(msg); err != nil {
-		p.done(msg, err)
+	if !p.sent.Add(msg, m.Answered) {
+		return
 	}
-}
-
-// done completes a message, unless that has happened.
-func (p *producer) done(msg *nats.Msg, err error) {
-	p.mu.Lock()
-	m := p.pending[msg]
-	delete(p.pending, msg)
-	p.mu.Unlock()
-	if m != nil {
-		m.Done(err)
+	if _, err := p.js.PublishMsgAsync(msg); err != nil {
+		p.sent.Done(msg, err)
 	}
 }
 
 // Close fails the messages in flight, for which the client has no callback.
 func (p *producer) Close() error {
 	p.conn.Close()
-	p.mu.Lock()
-	left := slices.Collect(maps.Keys(p.pending))
-	p.mu.Unlock()
-	for _, msg := range left {
-		p.done(msg, nats.ErrConnectionClosed)
-	}
+	p.sent.Fail(nats.ErrConnectionClosed)
 	return nil
 }
 
@@ -337,10 +323,8 @@ func (c *client) Read(
 	topic string,
 	take func(queue int32, offset int64, body []byte),
 ) error {
-	return peer.EachQueue(c.cell.Queues, func(q int32) error {
-		return c.readStream(ctx, stream(topic, q), func(offset int64, body []byte) {
-			take(q, offset, body)
-		})
+	return peer.ReadQueues(topic, c.cell.Queues, take, func(queue string, take func(offset int64, body []byte)) error {
+		return c.readStream(ctx, streamOf(queue), take)
 	})
 }
 
@@ -350,10 +334,7 @@ func (c *client) readStream(ctx context.Context, name string, take func(offset i
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	info, err := from.Info(ctx)
-	if err != nil {
-		return err
-	}
+	info := from.CachedInfo() // Stream has just fetched it
 	if info.State.Msgs == 0 {
 		return nil
 	}
@@ -402,40 +383,27 @@ func (system) Follow(
 		return err
 	}
 
-	var names []string
-	for topic, numbers := range queues {
-		for _, q := range numbers {
-			names = append(names, stream(topic, q))
-		}
-	}
-
-	// Each stream delivers on a goroutine of its own, but take must get one message at a time.
-	var one sync.Mutex
-	for _, name := range names {
+	return peer.FollowQueues(ctx, queues, take, func(ctx context.Context, queue string, take func(body []byte)) error {
 		// By default a consumer has the replicas and the storage of its stream, and commits each delivery through raft.
 		conf := jetstream.ConsumerConfig{Durable: group, AckPolicy: jetstream.AckNonePolicy, Replicas: 1, MemoryStorage: true}
-		consumer, err := js.CreateOrUpdateConsumer(ctx, name, conf)
+		consumer, err := js.CreateOrUpdateConsumer(ctx, streamOf(queue), conf)
 		if err != nil {
-			return fmt.Errorf("%s: %w", name, err)
+			return err
 		}
 		handle := func(m jetstream.Msg) {
-			one.Lock()
-			defer one.Unlock()
 			take(m.Data())
 		}
 		// With the default heartbeat a lost pull request is repeated after 30 s, later than a run waits for its consumers.
 		reading, err := consumer.Consume(handle, jetstream.PullMaxMessages(4096), jetstream.PullHeartbeat(time.Second))
 		if err != nil {
-			return fmt.Errorf("%s: %w", name, err)
+			return err
 		}
+		<-ctx.Done()
 		// take must not be called after Follow has returned.
-		defer func() {
-			reading.Stop()
-			<-reading.Closed()
-		}()
-	}
-	<-ctx.Done()
-	return nil
+		reading.Stop()
+		<-reading.Closed()
+		return nil
+	})
 }
 
 func (c *client) Close() error {

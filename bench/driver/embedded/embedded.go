@@ -14,6 +14,7 @@ import (
 	"rmq/engine"
 	"rmq/internal/factor"
 	"rmq/internal/factor/brokerkeys"
+	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/repeat"
 	"rmq/internal/run"
 	"rmq/internal/sendtime"
@@ -78,15 +79,14 @@ func (d Driver) Open(ctx context.Context, c bench.Config) (bench.Session, error)
 	s := &session{
 		opts:   o,
 		times:  o.Times,
-		repl:   c.Cell.Repl,
 		placed: placements{workers: int64(c.Workers)},
 		topics: c.Topics,
 		queues: c.Cell.Queues,
 		replay: c.Cell.Extra[factor.Replay] != "",
 	}
-	if modes.Named(s.repl).Replicated() {
+	if modes.Named(c.Cell.Repl).Replicated() {
 		// openCopies waits for the segments of its nodes as well.
-		if s.copies, err = openCopies(ctx, s.repl, c.Dir, o); err != nil {
+		if s.copies, err = openCopies(ctx, c.Cell.Repl, c.Dir, o); err != nil {
 			return nil, err
 		}
 		s.log = s.copies.lead
@@ -115,7 +115,6 @@ func listener(event func(kind, detail string, took time.Duration)) engine.EventL
 // session implements [bench.Session].
 type session struct {
 	opts   engine.Options
-	repl   string
 	topics []string
 	queues int
 	replay bool
@@ -123,7 +122,6 @@ type session struct {
 	store  *engine.Store // the log's store; with replicas nil until Verify opens the leader's copy
 	copies *copies       // nil without replicas
 	placed placements    // of ready batches
-	leads  tally         // of the leader's log, once it was scanned
 
 	times *sendtime.Recorder // of log
 	seen  sendtime.Cursor
@@ -273,7 +271,7 @@ const (
 )
 
 // Verify implements [bench.Session]: it closes the store, or the leader's where there are replicas, opens it as after a
-// restart, and reads every queue by its offsets and the log from end to end.
+// restart, and reads every queue by its offsets and the log from end to end. Then it compares the logs of all nodes.
 func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
 	o := s.opts
 	o.Events = engine.EventListener{}
@@ -286,17 +284,25 @@ func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
 		o.Read = engine.ReadPread // mapped, the log of a long trace would count as memory of this process
 	}
 
-	// Collect the options before Close, which forgets the nodes and their leader.
-	readers := []engine.Options{o}
+	// Look at the nodes before Close, which forgets them and their leader.
+	var logs []string
+	var confirmed int64
 	if s.copies != nil {
-		readers = s.copies.readers(s.repl, o)
+		lead := s.log.Options()
+		o.Dir = lead.Dir
+		o.Format = lead.Format
+		o.Framing = lead.Framing
+		confirmed = s.log.Status().Confirm
+		for _, n := range s.copies.nodes {
+			logs = append(logs, n.Options().CommitLogDir)
+		}
 	}
 	if err := s.Close(); err != nil {
 		return fmt.Errorf("close: %w", err)
 	}
 	s.placed.sort()
 
-	st, err := engine.Open(ctx, readers[0])
+	st, err := engine.Open(ctx, o)
 	if err != nil {
 		return fmt.Errorf("open again: %w", err)
 	}
@@ -318,15 +324,13 @@ func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	// compare needs the tally that scan has made.
-	return s.compare(ctx, readers[1:])
+	return cluster.SameLogs(logs, confirmed)
 }
 
-// scan passes the whole log to the auditor and sums it up in s.leads.
+// scan passes the whole log to the auditor.
 func (s *session) scan(ctx context.Context, a *bench.Auditor) error {
 	end := s.store.Max()
 	take := func(pos int64, r *message.Record) bool {
-		s.leads.add(pos, r)
 		if s.opts.DispatchDisabled {
 			a.ScanOf(pos, s.placed.find(pos), r.Body)
 		} else {
@@ -340,29 +344,6 @@ func (s *session) scan(ctx context.Context, a *bench.Auditor) error {
 	}
 	if err != nil || at < end {
 		a.ScanEnded(at, end, err)
-	}
-	return nil
-}
-
-// compare checks that the logs of the nodes that did not lead have the tally that scan found for the leader.
-func (s *session) compare(ctx context.Context, others []engine.Options) error {
-	for _, o := range others {
-		o.DispatchDisabled = true // its queues are not read
-		st, err := engine.Open(ctx, o)
-		if err != nil {
-			return fmt.Errorf("open a copy: %w", err)
-		}
-		var have tally
-		_, err = st.Scan(ctx, st.Min(), func(pos int64, r *message.Record) bool {
-			have.add(pos, r)
-			return true
-		})
-		if err := errors.Join(err, st.Close()); err != nil {
-			return fmt.Errorf("read the copy in %s: %w", o.Dir, err)
-		}
-		if have != s.leads {
-			return fmt.Errorf("the copy in %s has %v, that of the leader %v", o.Dir, have, s.leads)
-		}
 	}
 	return nil
 }

@@ -3,7 +3,6 @@ package embedded
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"slices"
 	"sync"
 
@@ -136,27 +135,4 @@ func (p *placements) find(pos int64) int64 {
 		return -1
 	}
 	return b.first + n*p.workers
-}
-
-// tally sums up the content of a log, so that copies can be compared.
-type tally struct {
-	records int64
-	sum     uint64
-}
-
-func (t *tally) add(pos int64, r *message.Record) {
-	t.records++
-	fields := [...]uint64{
-		uint64(pos),
-		uint64(r.QueueOffset),
-		uint64(r.BodyCRC),
-	}
-	for _, v := range fields {
-		t.sum = (t.sum ^ v) * 0x9E3779B97F4A7C15
-		t.sum ^= t.sum >> 32
-	}
-}
-
-func (t tally) String() string {
-	return fmt.Sprintf("%d records, sum %016x", t.records, t.sum)
 }

@@ -54,15 +54,7 @@ func openCopies(ctx context.Context, repl, dir string, o engine.Options) (_ *cop
 		}
 	}()
 
-	switch mode {
-	case replication.Async, replication.Sync:
-		err = c.openPair(ctx, mode, dir, o)
-	case replication.Raft:
-		err = c.openGroup(ctx, dir, o)
-	default:
-		err = fmt.Errorf("BUG: --repl=%s has no replicas", repl)
-	}
-	if err != nil {
+	if err := c.open(ctx, mode, modes.Named(repl).Nodes, dir, o); err != nil {
 		return nil, err
 	}
 
@@ -74,80 +66,64 @@ func openCopies(ctx context.Context, repl, dir string, o engine.Options) (_ *cop
 	return c, c.inSync(ctx)
 }
 
-// listen listens on a free port of the loopback interface.
-func listen(ctx context.Context) (net.Listener, error) {
-	var lc net.ListenConfig
-	return lc.Listen(ctx, "tcp", "127.0.0.1:0")
-}
-
-// openPair opens a master and a slave. Only the master reports events, so the series shows what delays its acks.
-func (c *copies) openPair(ctx context.Context, mode replication.Mode, dir string, o engine.Options) error {
-	master := ""
-	for i := range 2 {
-		l, err := listen(ctx)
-		if err != nil {
-			return err
-		}
-		own := o
-		own.Dir = filepath.Join(dir, fmt.Sprintf("n%d", i))
-		if i > 0 {
-			own.Events = engine.EventListener{}
-			own.Times = nil
-		}
-		s, err := ha.Open(ctx, ha.Options{
-			Engine:   own,
-			Mode:     mode,
-			Slave:    i > 0,
-			ID:       fmt.Sprintf("n%d", i),
-			Cluster:  "bench",
-			Listener: l,
-			Master:   master,
-		})
-		if err != nil {
-			return errors.Join(err, l.Close())
-		}
-		c.nodes = append(c.nodes, s)
-		if i == 0 {
-			master = l.Addr().String()
-		}
-	}
-	return nil
-}
-
-// openGroup opens three nodes that elect a leader.
-func (c *copies) openGroup(ctx context.Context, dir string, o engine.Options) error {
-	const n = 3
+// open opens a master and a slave, or nodes that elect a leader.
+func (c *copies) open(ctx context.Context, mode replication.Mode, n int, dir string, o engine.Options) (err error) {
 	peers := map[string]string{}
 	var ls []net.Listener
+	defer func() {
+		for _, unused := range ls[len(c.nodes):] {
+			err = errors.Join(err, unused.Close())
+		}
+	}()
 	for i := range n {
-		l, err := listen(ctx)
+		l, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
 		if err != nil {
 			return err
 		}
 		ls = append(ls, l)
-		peers[fmt.Sprintf("n%d", i)] = l.Addr().String()
+		peers[modes.NodeID(i)] = l.Addr().String()
 	}
 
 	for i, l := range ls {
-		own := o
-		own.Dir = filepath.Join(dir, fmt.Sprintf("n%d", i))
-		// Any node may come to lead, so each keeps its events until they are asked for.
-		own.Times = sendtime.New()
-		own.Events = storeevents.Listener(own.Times.Event)
-		s, err := raftlog.Open(ctx, raftlog.Options{
-			Engine:   own,
-			Group:    "bench",
-			SelfID:   fmt.Sprintf("n%d", i),
-			Peers:    peers,
-			Listener: l,
-		})
-		if err != nil {
-			for _, rest := range ls[i:] {
-				err = errors.Join(err, rest.Close())
+		id := modes.NodeID(i)
+		o.Dir = filepath.Join(dir, id)
+		var node log
+		switch mode {
+		case replication.Raft:
+			// Any node may come to lead, so each keeps its events until they are asked for.
+			o.Times = sendtime.New()
+			o.Events = storeevents.Listener(o.Times.Event)
+			node, err = raftlog.Open(ctx, raftlog.Options{
+				Engine:   o,
+				Group:    "bench",
+				SelfID:   id,
+				Peers:    peers,
+				Listener: l,
+			})
+		case replication.Async, replication.Sync:
+			master := ""
+			if i > 0 {
+				master = ls[0].Addr().String()
+				// Only the master reports events, so the series shows what delays its acks.
+				o.Events = engine.EventListener{}
+				o.Times = nil
 			}
+			node, err = ha.Open(ctx, ha.Options{
+				Engine:   o,
+				Mode:     mode,
+				Slave:    i > 0,
+				ID:       id,
+				Cluster:  "bench",
+				Listener: l,
+				Master:   master,
+			})
+		default:
+			err = fmt.Errorf("BUG: --repl=%v has no replicas", mode)
+		}
+		if err != nil {
 			return err
 		}
-		c.nodes = append(c.nodes, s)
+		c.nodes = append(c.nodes, node)
 	}
 	return nil
 }
@@ -231,24 +207,4 @@ func (c *copies) close() error {
 	c.nodes = nil
 	c.lead = nil
 	return errors.Join(errs...)
-}
-
-// readers returns options that open the copies as plain stores, the leader's first.
-func (c *copies) readers(repl string, o engine.Options) []engine.Options {
-	var all []engine.Options
-	for i, n := range c.nodes {
-		own := o
-		own.Dir = filepath.Join(o.Dir, fmt.Sprintf("n%d", i))
-		if mode := modes.Named(repl); mode.Format() == raftlog.FormatRaft {
-			own.Dir = mode.Dir(own.Dir, modes.NodeID(i))
-			own.Format = raftlog.FormatRaft
-			own.Framing = raftlog.Framing{}
-		}
-		if n == c.lead {
-			all = append([]engine.Options{own}, all...)
-		} else {
-			all = append(all, own)
-		}
-	}
-	return all
 }

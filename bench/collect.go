@@ -231,15 +231,7 @@ func sortWorst(ws worstHeap) {
 }
 
 // diff returns b - a, or nil if either was not counted.
-func diff(a, b *int64) *int64 {
-	if a == nil || b == nil {
-		return nil
-	}
-	return results.Ptr(*b - *a)
-}
-
-// diffF is diff for floats.
-func diffF(a, b *float64) *float64 {
+func diff[T int64 | float64](a, b *T) *T {
 	if a == nil || b == nil {
 		return nil
 	}
@@ -259,9 +251,9 @@ func (p *partRun) resources(a, b, first, last *snapshot) results.Resources {
 		SpanS:         span,
 		GenCores:      float64(len(p.workers)),
 		ProcCPUS:      &proc,
-		ProcWaitS:     diffF(a.procWait, b.procWait),
-		HostCPUS:      diffF(a.hostCPU, b.hostCPU),
-		StealS:        diffF(a.steal, b.steal),
+		ProcWaitS:     diff(a.procWait, b.procWait),
+		HostCPUS:      diff(a.hostCPU, b.hostCPU),
+		StealS:        diff(a.steal, b.steal),
 		AllocBytes:    int64(b.allocB - a.allocB),
 		Allocs:        int64(b.allocs - a.allocs),
 		GCs:           int64(b.gcs - a.gcs),

@@ -67,7 +67,7 @@ func SetNodes(r *results.Result, nodes []NodeUsage) {
 	for _, n := range nodes {
 		a, b := n.Readings[0], n.Readings[len(n.Readings)-1]
 		use := results.HostUse{
-			Name: n.Name, Role: results.RoleNode, CPUs: b.CPUs, SpanS: (b.At - a.At).Seconds(), StealS: diffF(a.StealS, b.StealS),
+			Name: n.Name, Role: results.RoleNode, CPUs: b.CPUs, SpanS: (b.At - a.At).Seconds(), StealS: diff(a.StealS, b.StealS),
 			DevWriteBytes: diff(a.Disk.WriteBytes, b.Disk.WriteBytes), DevFlushes: diff(a.Disk.Flushes, b.Disk.Flushes),
 		}
 		var cpu *float64
@@ -75,7 +75,7 @@ func SetNodes(r *results.Result, nodes []NodeUsage) {
 			use.OwnCPUS = seconds(*ns)
 			cpu = new(use.OwnCPUS * res.SpanS / use.SpanS)
 		}
-		if all := diffF(a.HostCPUS, b.HostCPUS); all != nil {
+		if all := diff(a.HostCPUS, b.HostCPUS); all != nil {
 			use.ForeignCPUS = new(max(0, *all-use.OwnCPUS))
 		}
 		r.Hosts = append(r.Hosts, use)

@@ -1,11 +1,16 @@
 package embedded_test
 
 import (
+	"errors"
+	"os"
+	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"rmq/bench"
+	"rmq/engine"
 	"rmq/results"
 )
 
@@ -45,4 +50,25 @@ func TestReplicas(t *testing.T) {
 		classes[r.Class] = true
 	}
 	require.Len(t, classes, 6)
+}
+
+// Proves that the audit finds one changed byte in the log of a slave.
+func TestDivergedReplica(t *testing.T) {
+	c := cellOf("async", "pwrite")
+	c.Repl = "sync"
+	c.Rate = "200"
+	var dir string
+	p := smallPlan(t, []results.Cell{c}, func(o *engine.Options) { dir = o.Dir })
+	p.Base.Duration = 100 * time.Millisecond
+	p.Progress = func(s bench.Progress) {
+		if s.Phase != results.PhaseVerify {
+			return
+		}
+		f, err := os.OpenFile(filepath.Join(dir, "n1", "commitlog", "00000000000000000000"), os.O_WRONLY, 0)
+		require.NoError(t, err)
+		_, err = f.WriteAt([]byte{0xff}, 16) // the flag of the first record
+		require.NoError(t, errors.Join(err, f.Close()))
+	}
+	_, err := bench.Run(t.Context(), p)
+	require.ErrorContains(t, err, "at position 16,")
 }

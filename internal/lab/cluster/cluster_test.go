@@ -18,7 +18,8 @@ import (
 // are told, where they lie below the position.
 func TestSameLogs(t *testing.T) {
 	logs := func(b map[string]string) []string {
-		dirs := []string{t.TempDir(), t.TempDir()}
+		dirs := []string{t.TempDir(), filepath.Join(t.TempDir(), "run[1]")} // no pattern
+		require.NoError(t, os.Mkdir(dirs[1], 0o755))
 		for i, segments := range []map[string]string{{"00": "aaaa", "04": "bbbb", "08": "cccc"}, b} {
 			for name, text := range segments {
 				require.NoError(t, os.WriteFile(filepath.Join(dirs[i], name), []byte(text), 0o644))

@@ -20,7 +20,7 @@ func SameLogs(dirs []string, upTo int64) error {
 	held := map[string]string{}         // segment to the first directory that has it
 	begins := make([]string, len(dirs)) // the first segment of each replica
 	for i, dir := range dirs {
-		list, err := filepath.Glob(filepath.Join(dir, "[0-9]*"))
+		list, err := fs.Glob(os.DirFS(dir), "[0-9]*")
 		if err != nil {
 			return err
 		}
@@ -28,9 +28,8 @@ func SameLogs(dirs []string, upTo int64) error {
 			errs = append(errs, fmt.Errorf("%s holds no segment", dir))
 			continue
 		}
-		begins[i] = filepath.Base(list[0])
-		for _, path := range list {
-			name := filepath.Base(path)
+		begins[i] = list[0]
+		for _, name := range list {
 			start, err := strconv.ParseInt(name, 10, 64)
 			if err != nil {
 				return err
@@ -45,7 +44,7 @@ func SameLogs(dirs []string, upTo int64) error {
 				held[name] = dir
 				continue
 			}
-			at, err := firstDifference(filepath.Join(other, name), path, upTo-start)
+			at, err := firstDifference(filepath.Join(other, name), filepath.Join(dir, name), upTo-start)
 			if err != nil {
 				return err
 			}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -383,10 +384,13 @@ func (system) Follow(
 		return err
 	}
 
+	var creating sync.Mutex // thousands of requests at once would time out in the queue of the server
 	return peer.FollowQueues(ctx, queues, take, func(ctx context.Context, queue string, take func(body []byte)) error {
 		// By default a consumer has the replicas and the storage of its stream, and commits each delivery through raft.
 		conf := jetstream.ConsumerConfig{Durable: group, AckPolicy: jetstream.AckNonePolicy, Replicas: 1, MemoryStorage: true}
+		creating.Lock()
 		consumer, err := js.CreateOrUpdateConsumer(ctx, streamOf(queue), conf)
+		creating.Unlock()
 		if err != nil {
 			return err
 		}

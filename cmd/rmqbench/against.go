@@ -54,7 +54,7 @@ func runAgainst(
 	if _, err := os.Stat(out); err == nil {
 		return usage("%s: %v: choose another --out or remove it", out, results.ErrExists)
 	}
-	turns := f.reps
+	turns := f.draft.Reps
 	if !cmd.Flags().Changed("reps") {
 		turns = turnsByDefault
 	}
@@ -69,7 +69,7 @@ func runAgainst(
 	}
 	scratch := filepath.Join(out, "turns")
 	given := flagsForTurns(cmd.Flags())
-	lots := rand.New(rand.NewPCG(uint64(f.seed), 1))
+	lots := rand.New(rand.NewPCG(uint64(f.draft.Base.Seed), 1))
 	var interrupted error
 measuring:
 	for turn := range turns {
@@ -80,7 +80,7 @@ measuring:
 		}
 		for _, s := range order {
 			dir := filepath.Join(scratch, filepath.Base(s.dir)+strconv.Itoa(turn))
-			seed := strconv.FormatInt(f.seed+int64(turn), 10)
+			seed := strconv.FormatInt(f.draft.Base.Seed+int64(turn), 10)
 			args := append([]string{"run", "--reps=1", "--seed=" + seed, "--out=" + dir}, given...)
 			st, err := oneTurn(ctx, s.program, dir, args)
 			if errors.Is(err, errInterrupted) && turn > 0 {

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"rmq/internal/factor"
 	"rmq/internal/lab/builds"
 	"rmq/internal/lab/cluster"
 	"rmq/results"
@@ -19,12 +18,12 @@ import (
 // ownBrokers checks the programs that --broker names, and adds their replication modes to the registry. A single one is
 // the broker of the whole run; several are a factor.
 func (f *runFlags) ownBrokers(ctx context.Context, drivers []string) error {
-	names, err := factor.Named(results.FactorBroker).Levels(f.text(results.FactorBroker))
+	names, err := list(results.FactorBroker, f.text(results.FactorBroker))
 	if err != nil {
-		return &exitError{exitUsage, err}
+		return err
 	}
 	if len(names) > 0 && !slices.ContainsFunc(drivers, atBrokers) {
-		return usage("--broker with --driver=%s: that driver starts no mqbroker, use wire or ours", drivers[0])
+		return usage("--broker with --driver=%s: that driver starts no mqbroker, use wire or ours", f.text("driver"))
 	}
 	if len(names) > 1 && f.against != "" {
 		return usage("--against with several builds in --broker: those are compared already, leave --against out")

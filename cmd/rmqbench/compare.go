@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -16,7 +17,10 @@ import (
 )
 
 func newCompareCmd(stdout, stderr io.Writer) *cobra.Command {
-	var metrics, band, failIfSlower, format, by, html string
+	var metrics, format, by, html string
+	var opt results.CompareOptions
+	var slower float64
+	failIfSlower := typed(&slower, orWord(parseShare, "", 0), "")
 	var strict []string
 	cmd := &cobra.Command{
 		Use:   "compare A [B]",
@@ -44,14 +48,6 @@ level of two: --by=repl=raft,sync. B is then ranked also where it guarantees mor
 				return usage("compare takes two directories of runs, or one with --by=FACTOR=LEVEL")
 			}
 
-			opt := results.CompareOptions{}
-			if opt.Band, err = parsePercent("band", band); err != nil {
-				return err
-			}
-			slower, err := parsePercent("fail-if-slower", failIfSlower)
-			if err != nil {
-				return err
-			}
 			if metrics != "" {
 				if opt.Metrics, err = results.ParseMetrics(metrics); err != nil {
 					return usage("--metric: %v", err)
@@ -68,7 +64,7 @@ level of two: --by=repl=raft,sync. B is then ranked also where it guarantees mor
 			}
 
 			// Two failover runs also have the unavailable window, which is not a metric.
-			plain := by == "" && html == "" && failIfSlower == "" && metrics == ""
+			plain := by == "" && html == "" && failIfSlower.text == "" && metrics == ""
 			if plain && resultdir.Has(dirs[0], results.FailoverFile) && resultdir.Has(dirs[1], results.FailoverFile) {
 				return compareFailover(stdout, dirs, format, opt.Band)
 			}
@@ -107,7 +103,7 @@ level of two: --by=repl=raft,sync. B is then ranked also where it guarantees mor
 					return err
 				}
 			}
-			if failIfSlower != "" {
+			if failIfSlower.text != "" {
 				code, why := c.SlowerBy(slower)
 				fmt.Fprintln(stderr, "rmqbench:", why)
 				if code != exitOK {
@@ -119,8 +115,9 @@ level of two: --by=repl=raft,sync. B is then ranked also where it guarantees mor
 	}
 
 	cmd.Flags().StringVar(&metrics, "metric", "", "metrics that decide the exit code: "+metricNames()+" (default outage, objective, tput or p99)")
-	cmd.Flags().StringVar(&band, "band", "5%", "two sides are tied if the interval of their ratio is within this share")
-	cmd.Flags().StringVar(&failIfSlower, "fail-if-slower", "",
+	cmd.Flags().Var(typed(&opt.Band, orWord(parseShare, "", 0), "5%"), "band",
+		"two sides are tied if the interval of their ratio is within this share")
+	cmd.Flags().Var(failIfSlower, "fail-if-slower",
 		"exit 1 when B is slower by more than this share, 3 without a verdict")
 	cmd.Flags().StringVar(&format, "format", "text", "text, md or json")
 	cmd.Flags().StringVar(&html, "html", "", "also write one self-contained page to this file")
@@ -140,11 +137,8 @@ func compareFailover(stdout io.Writer, dirs []string, format string, band float6
 	return report.CompareFailover(stdout, format, a, b, results.CompareFailover(a, b, band))
 }
 
-// parsePercent reads a share below 1, as 5% or 0.05. The empty string is 0.
-func parsePercent(flag, s string) (float64, error) {
-	if s == "" {
-		return 0, nil
-	}
+// parseShare reads a share below 1, as 5% or 0.05.
+func parseShare(s string) (float64, error) {
 	num, isPercent := strings.CutSuffix(s, "%")
 	v, err := strconv.ParseFloat(num, 64)
 	if isPercent {
@@ -152,7 +146,7 @@ func parsePercent(flag, s string) (float64, error) {
 	}
 	// !(v >= 0) also refuses NaN.
 	if err != nil || !(v >= 0) || v >= 1 {
-		return 0, usage("--%s=%s is not a share: use one such as 5%%", flag, s)
+		return 0, errors.New("is not a share: use one such as 5%")
 	}
 	return v, nil
 }

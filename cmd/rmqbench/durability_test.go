@@ -30,7 +30,7 @@ func TestDurabilityFlags(t *testing.T) {
 		cells, err := f.allCells()
 		require.NoError(t, err)
 		require.Len(t, cells, c.cells, c.flags)
-		require.Equal(t, c.duration, f.duration, c.flags)
+		require.Equal(t, c.duration, f.text("duration"), c.flags)
 		require.Contains(t, strings.Join(f.notes, ""), c.noDrive)
 	}
 }

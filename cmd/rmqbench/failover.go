@@ -26,26 +26,15 @@ import (
 	"rmq/results/report"
 )
 
-// failoverFlags are the flags of failover, as typed.
+// failoverFlags are the flags of failover.
 type failoverFlags struct {
 	trialFlags
-	events string
-	log    string
-	maxLog string
-
-	after  string
-	freeze string
-	sick   string
-	delay  string
-
-	others      int // --other-trials
+	shared      failover.Options // has the flags that all cells take as they are
+	events      string
 	noConsumers bool
-
-	faultsDir  string
-	javaClient string
-	page       string
-	overview   string
-	systems    bool // --driver names some
+	page        string
+	overview    string
+	systems     bool // --driver names some
 }
 
 // takenWithoutDriver reports whether the clients and clusters of package failover implement a factor.
@@ -53,6 +42,9 @@ func takenWithoutDriver(x *factor.Factor) bool {
 	names := []string{"driver", "repl", "topics", "queues", "size", "rate", "dir", "target", factor.Cluster, factor.Disposable}
 	return x.Key != "" || slices.Contains(names, x.Name)
 }
+
+// eventTime parses the times of a trial, which are measured in bins.
+var eventTime = atLeast(results.FailoverBin, "is too short: use 10ms or more")
 
 func newFailoverCmd(stdout, stderr io.Writer) *cobra.Command {
 	var f failoverFlags
@@ -79,24 +71,24 @@ With --driver it is rmqbench run --fault=kill on any system: each trial kills th
 			if !f.systems {
 				return runFailovers(cmd.Context(), &f, stdout, stderr)
 			}
-			if !cmd.Flags().Changed("timeout") {
-				// The default is too short for DLedger, whose groups begin to vote after 6 s.
-				f.timeout = "1m"
-			}
+			// The default is too short for DLedger, whose groups begin to vote after 6 s.
+			f.preset("timeout", "1m")
 			return peersFailover(cmd.Context(), &f, stdout, stderr)
 		},
 	}
 
-	f.borrow(cmd, stdout, "repl flush events trials rate write set driver dir out", "keep credentials tls tls-config-file")
+	f.borrow(cmd, stdout, "repl flush events trials rate write set driver dir out", "timeout keep credentials tls tls-config-file")
 	f.redefine("driver", "", "`systems` whose leader is killed, instead of --events; see Drivers")
 	f.redefine("repl", "raft", "replication `modes`: none (the broker restarts), async, sync (the slave is promoted), raft, sync-failover")
 	f.redefine("rate", "50%", "offered `loads`: a share of the highest throughput, or msg/s")
+	f.redefine("timeout", "10s", "`time` limit for a send (default 10s); with --driver, for the failover (default 1m)")
 	f.redefine("topics", "256", "")
 	f.redefine("queues", "4", "")
 	f.redefine("segment", "1GiB", "`size` of a log segment")
 	f.redefine("target", "own", "name `server` of a running cluster on this machine, with one broker name; --repl and --flush describe it")
 
 	fl := cmd.Flags()
+	o := &f.shared
 	for _, x := range factor.Table {
 		if flag := fl.Lookup(x.Flag()); flag != nil && !takenWithoutDriver(x) {
 			flag.Usage = "with --driver: " + flag.Usage
@@ -104,21 +96,21 @@ With --driver it is rmqbench run --fault=kill on any system: each trial kills th
 	}
 	fl.BoolVar(&f.noConsumers, "no-consumers", false, "run without the consumers that read all queues")
 	endGroup(fl, factor.Consumers)
-	fl.StringVar(&f.javaClient, "java-client", "", "`command` of an unmodified Java producer to add; the name server is appended")
+	fl.StringVar(&o.JavaClient, "java-client", "", "`command` of an unmodified Java producer to add; the name server is appended")
 	endGroup(fl, factor.Producers)
 
 	fl.StringVar(&f.events, "events", "",
 		"`faults` to inject: "+strings.Join(results.FailoverEvents(), ", ")+" (default all but the last three, those of a sick leader)")
 	fl.IntVar(&f.trials, "trials", 100, "trials of kill")
-	fl.IntVar(&f.others, "other-trials", -1, "trials of every other event (default 30, or --trials if that is fewer)")
-	fl.StringVar(&f.log, "log", "2GiB", "`size` of the log before the first trial")
-	fl.StringVar(&f.maxLog, "max-log", "", "`size` of log at which a cluster is audited and replaced (default 8GiB, or four times --log)")
-	fl.StringVar(&f.after, "after", "3s", "minimum `time` of load after an event")
-	fl.StringVar(&f.freeze, "freeze", "5s", "`duration` of a freeze")
-	fl.StringVar(&f.sick, "sick", failover.DefaultSick.String(), "`duration` of the faults of a sick leader")
-	fl.StringVar(&f.delay, "delay", "50ms", "one-way `delay` of a slow replica")
-	fl.StringVar(&f.timeout, "timeout", "10s", "`time` limit for a send (default 10s); with --driver, for the failover (default 1m)")
-	fl.StringVar(&f.faultsDir, "faults-dir", "",
+	fl.IntVar(&o.Others, "other-trials", -1, "trials of every other event (default 30, or --trials if that is fewer)")
+	fl.Var(typed(&o.Log, orWord(factor.Size, "", 0), "2GiB"), "log", "`size` of the log before the first trial")
+	fl.Var(typed(&o.MaxLog, orWord(factor.Size, "", 0), ""), "max-log",
+		"`size` of log at which a cluster is audited and replaced (default 8GiB, or four times --log)")
+	fl.Var(typed(&o.After, eventTime, "3s"), "after", "minimum `time` of load after an event")
+	fl.Var(typed(&o.Freeze, eventTime, "5s"), "freeze", "`duration` of a freeze")
+	fl.Var(typed(&o.Sick, eventTime, failover.DefaultSick.String()), "sick", "`duration` of the faults of a sick leader")
+	fl.Var(typed(&o.Delay, eventTime, "50ms"), "delay", "one-way `delay` of a slow replica")
+	fl.StringVar(&o.FaultsDir, "faults-dir", "",
 		"`directory` of builds with fault injection, for partition, slow and a sick leader (default faults beside this program)")
 	endGroup(fl, groupMethod)
 
@@ -130,35 +122,32 @@ With --driver it is rmqbench run --fault=kill on any system: each trial kills th
 	return cmd
 }
 
-// options parses the flags for one cell, and fills in the defaults that depend on other flags.
+// options returns those of one cell, and fills in the defaults that depend on other flags.
 func (f *failoverFlags) options(c results.Cell) (failover.Options, error) {
-	o := failover.Options{
-		Trials:     f.trials,
-		Others:     f.others,
-		Flush:      c.Flush,
-		Repl:       c.Repl,
-		Write:      c.Write,
-		Extra:      c.Extra,
-		Topics:     c.Topics,
-		Queues:     c.Queues,
-		Size:       c.SizeBytes,
-		RateAs:     c.Rate,
-		Tail:       !f.noConsumers,
-		Seed:       f.seed,
-		Driver:     f.wire,
-		FaultsDir:  f.faultsDir,
-		JavaClient: f.javaClient,
-		Target:     c.Extra["target"],
-		Cluster:    c.Extra[factor.Cluster],
-		Disposable: c.Extra[factor.Disposable] != "",
-		OutDir:     f.out,
-		DataDir:    cmp.Or(c.Extra[results.FactorDir], f.dirs()[0]),
-		Keep:       f.keep,
-		Label:      f.label,
-		Version:    version.String(),
-		Command:    commandLine(),
-		Events:     failover.DefaultEvents(),
-	}
+	o := f.shared
+	o.Trials = f.trials
+	o.Flush = c.Flush
+	o.Repl = c.Repl
+	o.Write = c.Write
+	o.Extra = c.Extra
+	o.Topics = c.Topics
+	o.Queues = c.Queues
+	o.Size = c.SizeBytes
+	o.RateAs = c.Rate
+	o.Tail = !f.noConsumers
+	o.Seed = f.draft.Base.Seed
+	o.Driver = f.wire
+	o.Target = c.Extra["target"]
+	o.Cluster = c.Extra[factor.Cluster]
+	o.Disposable = c.Extra[factor.Disposable] != ""
+	o.OutDir = f.out
+	o.DataDir = cmp.Or(c.Extra[results.FactorDir], f.dirs()[0])
+	o.Keep = f.draft.Keep
+	o.Label = f.draft.Label
+	o.Version = version.String()
+	o.Command = commandLine()
+	o.Events = failover.DefaultEvents()
+
 	if o.Others == -1 {
 		o.Others = min(30, o.Trials)
 	}
@@ -176,42 +165,13 @@ func (f *failoverFlags) options(c results.Cell) (failover.Options, error) {
 		return o, usage("%v", err)
 	}
 
-	for _, x := range []struct {
-		name, text string
-		to         *int64
-	}{
-		{"log", f.log, &o.Log},
-		{"max-log", f.maxLog, &o.MaxLog},
-		{"segment", cmp.Or(factor.Keys(c.Extra)[factor.SegmentKey], f.segment), &o.SegmentBytes},
-	} {
-		// --max-log is empty by default, because it depends on --log.
-		if x.text == "" {
-			continue
-		}
-		if *x.to, err = parseSize(x.name, x.text); err != nil {
-			return o, err
-		}
+	o.MaxLog = cmp.Or(o.MaxLog, max(8<<30, 4*o.Log))
+	segment := cmp.Or(factor.Keys(c.Extra)[factor.SegmentKey], f.text("segment"))
+	if o.SegmentBytes, err = factor.Size(segment); err != nil {
+		return o, usage("--segment=%s %v", segment, err)
 	}
-	if o.MaxLog == 0 {
-		o.MaxLog = max(8<<30, 4*o.Log)
-	}
-
-	for _, x := range []struct {
-		name, text string
-		to         *time.Duration
-	}{
-		{"after", f.after, &o.After},
-		{"freeze", f.freeze, &o.Freeze},
-		{"sick", f.sick, &o.Sick},
-		{"delay", f.delay, &o.Delay},
-		{"timeout", f.timeout, &o.Timeout},
-	} {
-		if *x.to, err = parseDuration(x.name, x.text); err != nil {
-			return o, err
-		}
-		if *x.to < 10*time.Millisecond {
-			return o, usage("--%s=%s is too short: use 10ms or more", x.name, x.text)
-		}
+	if o.Timeout, err = eventTime(f.text("timeout")); err != nil {
+		return o, usage("--timeout=%s %v", f.text("timeout"), err)
 	}
 	return o, nil
 }

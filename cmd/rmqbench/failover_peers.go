@@ -29,7 +29,7 @@ var nearlyIdle = map[string]string{
 
 // peersFailover measures, for several systems, how long clients get no acknowledgement when the leader is killed.
 func peersFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writer) error {
-	if f.keep && f.text(results.FactorDir) == "" {
+	if f.draft.Keep && f.text(results.FactorDir) == "" {
 		return usage("--keep needs --dir, where the files of the servers stay")
 	}
 	for name, value := range nearlyIdle {

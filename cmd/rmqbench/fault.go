@@ -13,24 +13,17 @@ import (
 const leastDisk = 64 << 20
 
 // addFaults gives a plan what the faults of its cells need.
-func (f *runFlags) addFaults(p *bench.Plan) (err error) {
-	if p.Base.Timeout, err = parseDuration("timeout", f.timeout); err != nil {
-		return err
-	}
-	disk, err := parseSize("disk", f.disk)
+func (f *runFlags) addFaults(p *bench.Plan) error {
+	disk := f.diskBytes
 	faults := slices.ContainsFunc(p.Cells, func(c results.Cell) bool { return c.Fault() != "" })
 	switch {
-	case err != nil:
-		return err
-	case p.Base.Timeout == 0:
-		return usage("--timeout=%s leaves no time to come back: use one such as 3m", f.timeout)
 	case disk > 0 && disk < leastDisk:
-		return usage("--disk=%s is out of range: use %s or more, or 0 to fit the load", f.disk, results.FormatSize(leastDisk))
+		return usage("--disk=%s is out of range: use %s or more, or 0 to fit the load", f.text("disk"), results.FormatSize(leastDisk))
 	case faults && f.profileBroker:
 		return usage("--fault with --profile-broker: a broker that is struck returns no profile, measure them apart")
 	case !slices.ContainsFunc(p.Cells, cutsPower):
 		return nil
-	case f.keep:
+	case f.draft.Keep:
 		return usage("--fault=powercut with --keep: its stores end with their drive, leave --keep out")
 	case drive.Missing() != "":
 		return usage("--fault=powercut: %s", drive.Missing())

@@ -1,12 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"os/signal"
 	"slices"
 	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -47,30 +47,25 @@ func newAgentCmd() *cobra.Command {
 // acrossHosts reports whether other machines take part.
 func (f *runFlags) acrossHosts() bool { return f.hosts != "" || f.loadHosts != "" }
 
-// hostOptions checks the flags of a run across hosts against its cells.
-func (f *runFlags) hostOptions(cmd *cobra.Command, cells []results.Cell) (o hosts.Options, err error) {
-	parse := func(flag, s string) (hosts.Host, error) {
-		h, err := hosts.Parse(s)
+func parseHosts(flag, text string) (all []hosts.Host, _ error) {
+	names, err := list(flag, text)
+	for _, name := range names {
+		h, err := hosts.Parse(name)
 		if err != nil {
-			err = usage("--%s: %v", flag, err)
+			return nil, usage("--%s: %v", flag, err)
 		}
-		return h, err
+		all = append(all, h)
 	}
-	o = hosts.Options{Dir: f.dirs()[0], Loads: []hosts.Host{{Name: hosts.Local}}}
-	if f.hosts != "" {
-		o.Nodes, err = levels("hosts", f.hosts, parse)
-	}
-	if f.loadHosts != "" && err == nil {
-		o.Loads, err = levels("load-hosts", f.loadHosts, parse)
-	}
-	if err == nil {
-		o.Patience, err = parseDuration("host-timeout", f.hostTimeout)
-	}
-	if err != nil {
+	return all, err
+}
+
+// hostOptions checks the flags of a run across hosts against its cells.
+func (f *runFlags) hostOptions(cmd *cobra.Command, cells []results.Cell) (hosts.Options, error) {
+	nodes, badNodes := parseHosts("hosts", f.hosts)
+	loads, badLoads := parseHosts("load-hosts", cmp.Or(f.loadHosts, hosts.Local))
+	o := hosts.Options{Dir: f.dirs()[0], Nodes: nodes, Loads: loads, Patience: f.hostTimeout}
+	if err := cmp.Or(badNodes, badLoads); err != nil {
 		return o, err
-	}
-	if o.Patience < time.Second {
-		return o, usage("--host-timeout=%s is out of range: use 1s or more", f.hostTimeout)
 	}
 
 	if f.varied(results.FactorDir) {
@@ -119,10 +114,9 @@ func (f *runFlags) useHosts(ctx context.Context, o hosts.Options, p *bench.Plan)
 	p.Probe = nil
 	p.Drift = nil
 	if !f.noProbe && len(o.Nodes) > 0 {
-		budget, _ := parseDuration("probe-budget", f.probeBudget) // plan has checked it
 		p.Probe = func(ctx context.Context, _ string, progress func(string, int, int)) (results.Probe, error) {
 			progress("all nodes", 0, 1)
-			return fleet.Probe(ctx, budget)
+			return fleet.Probe(ctx, f.probeBudget)
 		}
 	}
 	return fleet, nil

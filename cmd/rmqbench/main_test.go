@@ -22,6 +22,7 @@ import (
 
 	"rmq/bench"
 	"rmq/engine"
+	"rmq/internal/factor"
 	"rmq/internal/vfs"
 	"rmq/results"
 	"rmq/results/resultstest"
@@ -129,13 +130,13 @@ func TestScripts(t *testing.T) {
 // Shows that sizes are read in the units that people write, and refused with a usable one.
 func TestParseSize(t *testing.T) {
 	for s, want := range map[string]int64{"1KiB": 1024, "128B": 128, "4096": 4096, "1.5MiB": 3 << 19, "2GiB": 2 << 30, "1KB": 1000, "4K": 4096, "4k": 4096} {
-		got, err := parseSize("size", s)
+		got, err := factor.Size(s)
 		require.NoError(t, err, s)
 		require.Equal(t, want, got, s)
 	}
 	for _, s := range []string{"", "KiB", "-1", "1 2", "1e30GiB", "NaN"} {
-		_, err := parseSize("size", s)
-		require.ErrorContains(t, err, "--size="+s+" is not a size: use", s)
+		_, err := factor.Size(s)
+		require.ErrorContains(t, err, "is not a size: use", s)
 	}
 }
 
@@ -188,10 +189,11 @@ func TestStrictRun(t *testing.T) {
 
 // Proves that a run that may write little is not given segments that take longer to prepare than to fill.
 func TestSegmentsFitTheRun(t *testing.T) {
-	for maxBytes, want := range map[string]string{"auto": "unchanged", "0": "unchanged", "100MiB": "64MiB", "512MiB": "128MiB", "1TiB": "1GiB"} {
-		f := runFlags{maxBytes: maxBytes, segment: "unchanged"}
+	for maxBytes, want := range map[string]string{"auto": "7MiB", "0": "7MiB", "100MiB": "64MiB", "512MiB": "128MiB", "1TiB": "1GiB"} {
+		f := parsed(t, "--max-bytes="+maxBytes)
+		f.preset("segment", "7MiB")
 		f.fitSegment()
-		require.Equal(t, want, strings.ReplaceAll(f.segment, " ", ""), maxBytes)
+		require.Equal(t, want, f.text("segment"), maxBytes)
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 	"rmq/results"
 )
 
-// text returns the levels of a factor as typed.
+// text returns a flag, or the levels of a factor, as typed.
 func (f *runFlags) text(name string) string {
 	x := factor.Named(name)
 	text := f.all.Lookup(x.Flag()).Value.String()
@@ -33,7 +33,7 @@ func (f *runFlags) given(name string) bool {
 func (f *runFlags) choice(name string) (c factor.Choice, err error) {
 	c.Factor = factor.Named(name)
 	text := f.text(name)
-	if name == results.FactorLinger && f.searchFor > 0 && !f.given(name) {
+	if name == results.FactorLinger && f.draft.Search > 0 && !f.given(name) {
 		text = c.Neutral // the search tries the others
 	}
 	c.Levels, err = c.Factor.Levels(text)
@@ -152,8 +152,12 @@ func (f *runFlags) imply() {
 		f.preset("topics", "1") // the trace would make equal cells of those of --quick
 	}
 
-	topics, _ := levels("topics", f.text("topics"), parseInt) // matrix reports the error
-	if f.text("topic_kind") == "" && f.text("driver") == "" && slices.Max(append(topics, 0)) > bench.MaxTopics {
+	topics, _ := f.choice("topics") // matrix reports the error
+	many := func(level string) bool {
+		n, _ := factor.Int(level)
+		return n > bench.MaxTopics
+	}
+	if f.text("topic_kind") == "" && f.text("driver") == "" && slices.ContainsFunc(topics.Levels, many) {
 		// Each ordinary topic leaves a file and two directories: a million take longer to write and remove than all
 		// measurements.
 		f.preset("topic-kind", bench.TopicsLite)
@@ -169,7 +173,7 @@ func (f *runFlags) chooseDriver() error {
 		return nil
 	}
 	driver := factor.Embedded
-	if f.wantsTLS() || f.text("broker") != "" || f.kill || f.acrossHosts() || f.varied("repl") || f.varied("target") {
+	if f.wantsTLS() || f.text("broker") != "" || f.draft.Base.Kill || f.acrossHosts() || f.varied("repl") || f.varied("target") {
 		return f.all.Lookup("driver").Value.Set(factor.Wire) // a matrix could not be made yet: the modes are not known
 	}
 	matrix, _ := f.matrix() // cells reports the error

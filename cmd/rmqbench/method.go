@@ -31,13 +31,13 @@ func (f *runFlags) chooseMethod() error {
 	switch {
 	case budget && reps:
 		return usage("--budget with --reps: rounds end with one or the other, leave one of them out")
-	case budget && f.keep:
+	case budget && f.draft.Keep:
 		return usage("--budget with --keep: the stores of any number of rounds could fill the disk, use --reps")
 	case budget && f.against != "":
 		return usage("--budget with --against: that has a fixed number of rounds, compare the brokers with --broker=OLD,NEW")
 	}
-	f.decides = budget || !reps && !f.quick && !f.keep && f.against == ""
-	if f.resume && !budget {
+	f.decides = budget || !reps && !f.quick && !f.draft.Keep && f.against == ""
+	if f.draft.Resume && !budget {
 		if st, err := results.Open(f.out); err == nil { // the run reports other errors than a new directory
 			m, err := st.Manifest()
 			f.decides = err == nil && m.BudgetS > 0
@@ -60,15 +60,15 @@ func (f *runFlags) chooseMethod() error {
 	}
 	duration, warmup := shortRound(cells)
 	if f.all.Changed("duration") {
-		if duration, _ = factor.Duration(f.duration); duration > bench.LongestInTurns { // plan reports the error
+		if f.draft.Base.Duration > bench.LongestInTurns {
 			return nil
 		}
 		if slices.ContainsFunc(cells, needsLongRounds) {
-			f.notes = append(f.notes, "--duration="+f.duration+" is too short for this load, and can falsify its ratios: leave the flag out")
+			f.notes = append(f.notes, "--duration="+f.text("duration")+" is too short for this load, and can falsify its ratios: leave the flag out")
 		}
 	}
 	staged := slices.ContainsFunc(cells, func(c results.Cell) bool { return shape.IsCompound(c.Rate) })
-	if staged || f.workload != "" || f.kill || f.profileBroker || f.acrossHosts() || slices.ContainsFunc(cells, needsLongRounds) {
+	if staged || f.workload != "" || f.draft.Base.Kill || f.profileBroker || f.acrossHosts() || slices.ContainsFunc(cells, needsLongRounds) {
 		return nil
 	}
 	f.preset("duration", duration.String())
@@ -114,22 +114,15 @@ func shortRound(cells []results.Cell) (duration, warmup time.Duration) {
 }
 
 // addMethod gives a plan its rounds, and the place of its settings.
-func (f *runFlags) addMethod(p *bench.Plan) (err error) {
+func (f *runFlags) addMethod(p *bench.Plan) {
 	if cache, err := os.UserCacheDir(); err == nil { // without one each run searches
 		p.SettingsDir = filepath.Join(cache, "rmqbench", "settings")
 	}
-	p.SearchAgain = f.search != "auto"
-	p.Reps = f.reps
+	p.SearchAgain = f.text("search") != "auto"
 	if !f.decides {
-		return nil
+		return
 	}
-
-	if p.Budget, err = parseDuration("budget", f.budget); err != nil {
-		return err
-	}
-	if p.Budget == 0 {
-		return usage("--budget=%s measures nothing: use a time such as 1m", f.budget)
-	}
+	p.Budget = f.budget
 	if f.all.Changed("budget") {
 		p.Reps = 1 // the default budget gives way to a large matrix, but the user's does not
 	}
@@ -138,7 +131,6 @@ func (f *runFlags) addMethod(p *bench.Plan) (err error) {
 			p.Pinned = append(p.Pinned, name)
 		}
 	}
-	return nil
 }
 
 // keptObjectives fails unless every cell with a fixed rate and an objective has kept it.

@@ -20,74 +20,29 @@ import (
 
 // plan checks the flags and turns them into a plan.
 func (f *runFlags) plan() (bench.Plan, error) {
-	var p bench.Plan
-	var err error
-	// After the first error these do nothing, so that the literal below can read many flags.
-	dur := func(name, s string) (d time.Duration) {
-		if err == nil {
-			d, err = parseDuration(name, s)
-		}
-		return d
-	}
-	size := func(name, s string) (n int64) {
-		if err == nil {
-			n, err = parseSize(name, s)
-		}
-		return n
-	}
+	p := f.draft
+	p.Base.Grace = 10 * time.Second
+	p.Base.Tags = f.varied("tags")
+	p.Base.Keys = f.varied("message_keys")
 
-	maxBytes := int64(bench.AutoBytes)
-	if f.maxBytes != "auto" {
-		maxBytes = size("max-bytes", f.maxBytes)
-	}
-	p.Base = bench.Workload{
-		Duration:     dur("duration", f.duration),
-		Warmup:       dur("warmup", f.warmup),
-		Settle:       dur("settle", f.settle),
-		Grace:        10 * time.Second,
-		MaxBytes:     maxBytes,
-		SegmentBytes: size("segment", f.segment),
-		Seed:         f.seed,
-		Workers:      f.workers,
-		Tags:         f.varied("tags"),
-		Keys:         f.varied("message_keys"),
-		OpenWindow:   f.openWindow,
-		EveryTopic:   f.everyTopic,
-		Kill:         f.kill,
-		Patience:     dur("patience", f.patience),
-	}
-	budget := dur("probe-budget", f.probeBudget)
-	if err != nil {
-		return p, err
-	}
-
-	if budget == 0 {
-		return p, usage("--probe-budget=%s measures nothing: use 25s, or --no-probe", f.probeBudget)
-	}
 	segment := p.Base.SegmentBytes
 	inRange := segment >= 1<<20 && segment <= 2<<30
 	if segment%4096 != 0 || !inRange {
-		return p, usage("--segment=%s is out of range: use a multiple of 4KiB from 1MiB to 2GiB", f.segment)
+		return p, usage("--segment=%s is out of range: use a multiple of 4KiB from 1MiB to 2GiB", f.text("segment"))
 	}
-	if f.workers < 0 || f.workers > 256 {
-		return p, usage("--workers=%d is out of range: use 0 to 256", f.workers)
+	if p.Base.Workers < 0 || p.Base.Workers > 256 {
+		return p, usage("--workers=%d is out of range: use 0 to 256", p.Base.Workers)
 	}
-	if f.openWindow < 1 || f.openWindow > bench.MaxOutstanding {
-		return p, usage("--open-window=%d is out of range: use 1 to %d", f.openWindow, bench.MaxOutstanding)
+	if p.Base.OpenWindow < 1 || p.Base.OpenWindow > bench.MaxOutstanding {
+		return p, usage("--open-window=%d is out of range: use 1 to %d", p.Base.OpenWindow, bench.MaxOutstanding)
 	}
 
-	if p.ServerWarmup, err = parseDuration("server-warmup", f.serverWarmup); err != nil {
-		return p, err
-	}
-	p.Search = f.searchFor
 	if f.given("linger") {
 		p.Pinned = []string{results.FactorLinger}
 	}
-	if err := f.addMethod(&p); err != nil {
-		return p, err
-	}
-	p.ScheduleReps = f.scheduleReps
-	p.Label = f.label
+	f.addMethod(&p)
+
+	var err error
 	if p.Cells, err = f.allCells(); err == nil {
 		err = f.addFaults(&p)
 	}
@@ -98,35 +53,32 @@ func (f *runFlags) plan() (bench.Plan, error) {
 const defaultSearch = 2 * time.Second
 
 // chooseSearch works out what --search comes to.
-func (f *runFlags) chooseSearch(drivers []string) (err error) {
+func (f *runFlags) chooseSearch(drivers []string) error {
 	// With --linger the user has chosen what there is to choose for the clients that linger.
 	undecided := func(d string) bool {
 		return factor.IsLog(d) || slices.Contains(peerNames(), d) && (!f.given("linger") || !factor.Lingers.Of(d))
 	}
-	switch {
-	case f.search != "auto":
-		f.searchFor, err = parseDuration("search", f.search)
-	case slices.ContainsFunc(drivers, undecided) && f.against == "":
-		f.searchFor = defaultSearch
+	if f.text("search") == "auto" && slices.ContainsFunc(drivers, undecided) && f.against == "" {
+		f.draft.Search = defaultSearch
 	}
-	if f.searchFor > 0 && f.searchFor < 100*time.Millisecond {
-		return usage("--search=%s measures nothing: use 100ms or more, or 0s for no search", f.search)
+	if f.draft.Search > 0 && f.draft.Search < 100*time.Millisecond {
+		return usage("--search=%s measures nothing: use 100ms or more, or 0s for no search", f.text("search"))
 	}
-	return err
+	return nil
 }
 
 // fitSegment makes segments small where little may be written: preparing 1 GiB for a part of 512 MiB takes longer
 // than the part.
 func (f *runFlags) fitSegment() {
-	most, err := parseSize("max-bytes", f.maxBytes)
-	if err != nil || most == 0 {
-		return // auto, no bound, or refused later
+	most := f.draft.Base.MaxBytes
+	if most == bench.AutoBytes || most == 0 {
+		return
 	}
 	segment := int64(64 << 20)
 	for segment < most/4 && segment < 1<<30 {
 		segment *= 2
 	}
-	f.segment = results.FormatSize(segment)
+	f.preset("segment", results.FormatSize(segment))
 }
 
 // addProbe has the plan describe and measure this machine.
@@ -135,20 +87,19 @@ func (f *runFlags) addProbe(p *bench.Plan) {
 	if f.noProbe || runtime.GOOS != "linux" {
 		return
 	}
-	budget, _ := parseDuration("probe-budget", f.probeBudget) // plan has checked it
 	p.Probe = func(ctx context.Context, dir string, progress func(string, int, int)) (results.Probe, error) {
 		return probe.Run(ctx, probe.Options{
 			Dir:      dir,
-			Budget:   budget,
+			Budget:   f.probeBudget,
 			Progress: progress,
-			Seed:     f.seed,
+			Seed:     f.draft.Base.Seed,
 		})
 	}
 	p.Drift = func(ctx context.Context, dir string) (results.ProbeRun, error) {
 		return probe.Drift(ctx, probe.Options{
 			Dir:    dir,
-			Seed:   f.seed,
-			Budget: min(probe.DriftBudget, budget/4),
+			Seed:   f.draft.Base.Seed,
+			Budget: min(probe.DriftBudget, f.probeBudget/4),
 		})
 	}
 }
@@ -190,8 +141,7 @@ func (f *runFlags) preview(plan bench.Plan, stdout, stderr io.Writer) error {
 	}
 	took, bytes := p.Cost()
 	if p.Probe != nil {
-		budget, _ := parseDuration("probe-budget", f.probeBudget) // plan has checked it
-		took += budget * time.Duration(len(f.dirs()))
+		took += f.probeBudget * time.Duration(len(f.dirs()))
 	}
 	_, err = fmt.Fprintf(stdout, "\ncells       %d, with --driver=%s\nrounds      %d\ntime        about %v\ndisk space  up to %s\n",
 		len(p.Cells), strings.Join(drivers, ","), p.Reps, (took * time.Duration(builds)).Round(time.Second), results.FormatBytes(float64(bytes)))

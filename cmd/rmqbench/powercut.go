@@ -23,17 +23,15 @@ import (
 	"rmq/results/report"
 )
 
-// cutFlags are the flags of powercut, as typed.
+// cutFlags are the flags of powercut.
 type cutFlags struct {
 	trialFlags
 	add     bool
 	missing bool // --resume, which is about rows here
 }
 
-const (
-	defaultCutLoad = "40s"
-	settling       = 5 * time.Second // of load before everything is synced
-)
+// settling is the time of load before everything is synced.
+const settling = 5 * time.Second
 
 // doubtful is the least number of trials for a system that has lost messages that it promises to keep.
 const doubtful = 3
@@ -67,7 +65,7 @@ A system that breaks its guarantee gets three trials. Needs root and /dev/fuse.`
 	f.redefine("rate", "", "offered `loads` in msg/s, or max (default 10MiB/s, and at most 10240 msg/s)")
 	f.redefine("segment", "64MiB", "`size` of a log segment")
 	f.redefine("disk", "8GiB", "`size` of the drive, which takes only the space that is written; 0 fits the load")
-	f.redefine("duration", defaultCutLoad, "`time` of load from a sync of everything to the cut; the kernel writes back within about 30s")
+	f.redefine("duration", "40s", "`time` of load from a sync of everything to the cut; the kernel writes back within about 30s")
 
 	fl := cmd.Flags()
 	fl.IntVar(&f.trials, "trials", 1, "power cuts for each setting")
@@ -90,7 +88,7 @@ func (f *cutFlags) begin(command []string, load time.Duration) (*results.PowerCu
 			Started: time.Now(),
 			Version: version.String(),
 			Command: command,
-			Seed:    f.seed,
+			Seed:    f.draft.Base.Seed,
 			LoadS:   load.Seconds(),
 			Sysctl:  probe.Sysctl(),
 		}, nil
@@ -99,7 +97,7 @@ func (f *cutFlags) begin(command []string, load time.Duration) (*results.PowerCu
 		return nil, usage("--add needs the --out of earlier power cuts: %v", err)
 	}
 	// Further rows are measured as the earlier ones were.
-	if run.LoadS != load.Seconds() && f.duration != defaultCutLoad {
+	if run.LoadS != load.Seconds() && f.all.Changed("duration") {
 		return nil, usage("--duration=%v differs from that of the power cuts in %s: use --duration=%gs",
 			load, f.out, run.LoadS)
 	}
@@ -112,9 +110,9 @@ func (f *cutFlags) begin(command []string, load time.Duration) (*results.PowerCu
 // planCuts returns the plan of the rows, with the durations of run. Rows of one durability class are adjacent.
 func (f *cutFlags) planCuts(ctx context.Context, run *results.PowerCuts) (bench.Plan, error) {
 	f.out = cmp.Or(f.out, filepath.Join("results", "powercut-"+runStamp()))
-	f.duration = fmt.Sprintf("%fs", run.LoadS)
-	f.warmup = fmt.Sprintf("%fs", run.SettleS)
-	f.openWindow = 1 // a fixed rate keeps to --producers and --window too
+	f.preset("duration", fmt.Sprintf("%fs", run.LoadS))
+	f.preset("warmup", fmt.Sprintf("%fs", run.SettleS))
+	f.draft.Base.OpenWindow = 1 // a fixed rate keeps to --producers and --window too
 	p, err := f.planTrials(ctx, results.FaultPowerCut)
 	var repls, flushes []string
 	for i, c := range p.Cells {
@@ -132,11 +130,7 @@ func (f *cutFlags) planCuts(ctx context.Context, run *results.PowerCuts) (bench.
 
 // runPowerCuts is the command powercut.
 func runPowerCuts(ctx context.Context, f *cutFlags, stdout, stderr io.Writer) error {
-	load, err := parseDuration("duration", f.duration)
-	if err != nil {
-		return err
-	}
-	run, err := f.begin(commandLine(), load)
+	run, err := f.begin(commandLine(), f.draft.Base.Duration)
 	if err != nil {
 		return err
 	}

@@ -17,6 +17,7 @@ func TestPowerCutAdd(t *testing.T) {
 		return &results.Cut{Cell: results.Cell{Driver: driver, Flush: "sync", Repl: "none"}, Trials: []results.CutTrial{{Acked: acked}}}
 	}
 	f := cutFlags{add: true}
+	f.runFlags = *parsed(t, "--duration=2s")
 	f.out = t.TempDir()
 	_, err := f.begin(nil, time.Second)
 	require.ErrorContains(t, err, "--add needs the --out of earlier power cuts")

@@ -19,20 +19,14 @@ import (
 )
 
 func newProbeCmd(stdout, stderr io.Writer) *cobra.Command {
-	var dir, budget string
+	var dir string
+	var budget time.Duration
 	var asJSON, all bool
 	cmd := &cobra.Command{
 		Use:   "probe",
 		Short: "Measure the limits of this machine's disk, memory and network",
 		Args:  args(cobra.NoArgs, "no arguments, only flags"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			d, err := parseDuration("budget", budget)
-			if err != nil {
-				return err
-			}
-			if d == 0 {
-				return usage("--budget=%s measures nothing: use 25s", budget)
-			}
 			if err := localPath("dir", dir); err != nil {
 				return err
 			}
@@ -48,7 +42,7 @@ func newProbeCmd(stdout, stderr io.Writer) *cobra.Command {
 			}
 			p, err := probe.Run(cmd.Context(), probe.Options{
 				Dir:      dir,
-				Budget:   d,
+				Budget:   budget,
 				Seed:     1,
 				Progress: onStep,
 			})
@@ -74,7 +68,7 @@ func newProbeCmd(stdout, stderr io.Writer) *cobra.Command {
 	}
 
 	cmd.Flags().StringVar(&dir, "dir", ".", "a directory on the disk to probe")
-	cmd.Flags().StringVar(&budget, "budget", "25s", "time for all of it")
+	cmd.Flags().Var(typed(&budget, atLeast(1, "measures nothing: use 25s"), "25s"), "budget", "time for all of it")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "as JSON")
 	cmd.Flags().BoolVar(&all, "all", false, "every limit that was measured")
 	return cmd

@@ -151,6 +151,9 @@ func newRootCmd(stdout, stderr io.Writer) *cobra.Command {
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		if bad, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 			f := bad.GetFlag()
+			if _, ours := f.Value.(*value); ours {
+				return usage("--%s=%s %v", f.Name, bad.GetValue(), bad.Unwrap())
+			}
 			return usage("--%s=%s is not %s: use one such as %s", f.Name, bad.GetValue(), valueWord(f), f.DefValue)
 		}
 		return usage("%v: see %s --help", err, cmd.CommandPath())

@@ -54,7 +54,7 @@ func (f *runFlags) checkBrokerFlags(drivers []string) error {
 		return usage("--grpc-endpoint needs the name server of its cluster: add --target=HOST:9876")
 	case f.varied("retain") && f.varied("target"):
 		return usage("--retain with --target: the retention of a running cluster is its operator's, leave one of them out")
-	case f.resume && (f.out == "" || f.against != ""):
+	case f.draft.Resume && (f.out == "" || f.against != ""):
 		return usage("--resume needs the --out of the run that it goes on with, and no --against")
 	case f.profileBroker && (f.varied("target") || !slices.ContainsFunc(drivers, atBrokers)):
 		return usage("--profile-broker needs a broker that rmqbench starts: use --driver=wire, ours or grpc without --target")
@@ -146,9 +146,7 @@ func (f *runFlags) prepare(ctx context.Context) (p bench.Plan, err error) {
 	if err := f.chooseSearch(drivers); err != nil {
 		return p, err
 	}
-	if !f.all.Changed("segment") {
-		f.fitSegment()
-	}
+	f.fitSegment()
 	if err := f.chooseMethod(); err != nil {
 		return p, err
 	}
@@ -162,8 +160,6 @@ func (f *runFlags) prepare(ctx context.Context) (p bench.Plan, err error) {
 
 	p.OutDir = f.out
 	p.DataDir = f.dirs()[0]
-	p.Keep = f.keep
-	p.Resume = f.resume
 	if p.OutDir == "" {
 		p.OutDir = filepath.Join("results", runStamp())
 	}
@@ -189,7 +185,7 @@ func (f *runFlags) prepare(ctx context.Context) (p bench.Plan, err error) {
 		factor.Ours:       f.clients(),
 		factor.NullServer: wire.Driver{Null: true, Pause: f.pause},
 	}
-	if err := addPeers(p.Drivers, p.Cells, f.keep); err != nil {
+	if err := addPeers(p.Drivers, p.Cells, f.draft.Keep); err != nil {
 		return p, err
 	}
 

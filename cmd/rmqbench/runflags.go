@@ -16,38 +16,22 @@ import (
 	"rmq/results/report"
 )
 
-// runFlags are the flags of run, as typed.
+// runFlags are the flags of run.
 type runFlags struct {
 	all *pflag.FlagSet // the factors have no fields; see text
 	access
 	wire wire.Driver // made from access and pause
 
-	duration     string
-	warmup       string
-	settle       string
-	serverWarmup string
-	search       string
-	patience     string
-	timeout      string
-	disk         string
-	maxBytes     string
-	segment      string
-	probeBudget  string
-	budget       string
-	reps         int
-	scheduleReps int
-	workers      int
-	openWindow   int
-	seed         int64
-	everyTopic   bool
-	kill         bool
+	draft       bench.Plan // has the flags that a plan takes as they are
+	budget      time.Duration
+	probeBudget time.Duration
+	diskBytes   int64
 
 	hosts       string
 	loadHosts   string
-	hostTimeout string
+	hostTimeout time.Duration
 
 	out           string
-	label         string
 	cpuProfile    string
 	profileBroker bool
 	grpcAddr      string
@@ -55,18 +39,15 @@ type runFlags struct {
 	workload      string
 	quick         bool
 	dryRun        bool
-	keep          bool
-	resume        bool
 	noProbe       bool
 	pause         []int // --target-pids
 	set           []string
 	also          []string
 	strict        []string
 
-	targets   []*target     // the result of --target and --cluster
-	notes     []string      // for the manifest
-	searchFor time.Duration // the result of --search
-	decides   bool          // the budget ends the rounds, not --reps
+	targets []*target // the result of --target and --cluster
+	notes   []string  // for the manifest
+	decides bool      // the budget ends the rounds, not --reps
 }
 
 func newRunCmd(stdout, stderr io.Writer) *cobra.Command {
@@ -110,56 +91,63 @@ func declareFactors(fl *pflag.FlagSet) {
 func (f *runFlags) declare(fl *pflag.FlagSet) {
 	f.all = fl
 	fl.SortFlags = false
+	base := &f.draft.Base
 	declareFactors(fl)
 
 	fl.StringArrayVar(&f.set, "set", nil, "`KEY=VALUES` of any broker key; repeat the flag for more keys")
-	fl.StringVar(&f.segment, "segment", "1GiB", "`size` of a log segment (default 64MiB; with --reps 1GiB)")
+	fl.Var(typed(&base.SegmentBytes, factor.Size, "1GiB"), "segment", "`size` of a log segment (default 64MiB; with --reps 1GiB)")
 	endGroup(fl, factor.Storage)
 
 	fl.StringVar(&f.workload, "workload", "", "workload `file` of the OpenMessaging Benchmark; flags override it")
-	fl.IntVar(&f.openWindow, "open-window", bench.DefaultOpenWindow, "limit of messages in flight at a fixed rate")
-	fl.BoolVar(&f.everyTopic, "every-topic", false, "send one message to every topic before the load")
-	fl.IntVar(&f.workers, "workers", 0, "goroutines that generate load (default half the cores)")
+	fl.IntVar(&base.OpenWindow, "open-window", bench.DefaultOpenWindow, "limit of messages in flight at a fixed rate")
+	fl.BoolVar(&base.EveryTopic, "every-topic", false, "send one message to every topic before the load")
+	fl.IntVar(&base.Workers, "workers", 0, "goroutines that generate load (default half the cores)")
 	endGroup(fl, factor.Producers)
 
-	fl.StringVar(&f.search, "search", "auto", "`time` per try in a new search for a system's best settings; auto keeps those of earlier runs, 0s is off")
-	fl.StringVar(&f.serverWarmup, "server-warmup", "30s", "`time` of load that warms up a JVM")
+	fl.Var(typed(&f.draft.Search, orWord(factor.Duration, "auto", 0), "auto"), "search",
+		"`time` per try in a new search for a system's best settings; auto keeps those of earlier runs, 0s is off")
+	fl.Var(typed(&f.draft.ServerWarmup, factor.Duration, "30s"), "server-warmup", "`time` of load that warms up a JVM")
 	fl.IntSliceVar(&f.pause, "target-pids", nil, "`pids` of --target: count their usage, and freeze them for other cells")
 	fl.StringVar(&f.grpcAddr, "grpc-endpoint", "", "`address` of the gRPC proxy of --target")
 	f.addTo(fl)
 	fl.StringVar(&f.hosts, "hosts", "", "`machines` for the brokers: ssh destinations, k8s:NAMESPACE/POD or local")
 	fl.StringVar(&f.loadHosts, "load-hosts", "", "`machines` for producers and consumers (default local)")
-	fl.StringVar(&f.hostTimeout, "host-timeout", "20s", "`time` after which a silent host counts as lost")
+	fl.Var(typed(&f.hostTimeout, atLeast(time.Second, "is out of range: use 1s or more"), "20s"), "host-timeout",
+		"`time` after which a silent host counts as lost")
 	endGroup(fl, factor.Systems)
 
-	fl.StringVar(&f.duration, "duration", "10s", "`time` of each cell in a round (default 1s or 2s; with --reps 10s)")
-	fl.StringVar(&f.budget, "budget", "3m", "`time` for adding rounds until every comparison is decided (default 3m; with other brokers 10m)")
-	fl.IntVar(&f.reps, "reps", 3, "a fixed number of rounds, without turns (default until decided)")
+	fl.Var(typed(&base.Duration, factor.Duration, "10s"), "duration", "`time` of each cell in a round (default 1s or 2s; with --reps 10s)")
+	fl.Var(typed(&f.budget, atLeast(1, "measures nothing: use a time such as 1m"), "3m"), "budget",
+		"`time` for adding rounds until every comparison is decided (default 3m; with other brokers 10m)")
+	fl.IntVar(&f.draft.Reps, "reps", 3, "a fixed number of rounds, without turns (default until decided)")
 	fl.BoolVar(&f.quick, "quick", false, "a first result within 90 seconds: flush × replication in one round; with --driver, --repl or --topics, flush × topics")
 	fl.BoolVar(&f.quick, "smoke", false, "the same as --quick")
 	fl.Lookup("smoke").Hidden = true
 	fl.StringArrayVar(&f.also, "also", nil,
 		"add the cells that the command would have with these `flags`, such as '--repl=raft --size=100B'; repeatable")
-	fl.StringVar(&f.warmup, "warmup", "2s", "`time` of load before a measurement (default 300ms or 2s; with --reps 2s)")
-	fl.StringVar(&f.settle, "settle", "1s", "`time` for which the disk must be idle before that (default 200ms; with --reps 1s)")
-	fl.IntVar(&f.scheduleReps, "schedule-reps", 0, "rounds for cells with a fixed rate, if fewer than --reps")
-	fl.StringVar(&f.maxBytes, "max-bytes", "auto", "`size` of log that ends a measurement early; 0 is unlimited")
-	fl.BoolVar(&f.kill, "kill", false, "kill the servers after the load, and measure their restart")
-	fl.StringVar(&f.timeout, "timeout", "3m", "`time` after a --fault within which a system must come back")
-	fl.StringVar(&f.disk, "disk", "0", "`size` of the drive of --fault=powercut; 0 fits it to the load")
-	fl.StringVar(&f.patience, "patience", "0s", "`time` limit for creating topics and for a restart; 0s is unlimited")
-	fl.Int64Var(&f.seed, "seed", 1, "seed of order, schedule, topics and bodies")
+	fl.Var(typed(&base.Warmup, factor.Duration, "2s"), "warmup", "`time` of load before a measurement (default 300ms or 2s; with --reps 2s)")
+	fl.Var(typed(&base.Settle, factor.Duration, "1s"), "settle", "`time` for which the disk must be idle before that (default 200ms; with --reps 1s)")
+	fl.IntVar(&f.draft.ScheduleReps, "schedule-reps", 0, "rounds for cells with a fixed rate, if fewer than --reps")
+	fl.Var(typed(&base.MaxBytes, orWord(factor.Size, "auto", bench.AutoBytes), "auto"), "max-bytes",
+		"`size` of log that ends a measurement early; 0 is unlimited")
+	fl.BoolVar(&base.Kill, "kill", false, "kill the servers after the load, and measure their restart")
+	fl.Var(typed(&base.Timeout, atLeast(1, "leaves no time to come back: use one such as 3m"), "3m"), "timeout",
+		"`time` after a --fault within which a system must come back")
+	fl.Var(typed(&f.diskBytes, factor.Size, "0"), "disk", "`size` of the drive of --fault=powercut; 0 fits it to the load")
+	fl.Var(typed(&base.Patience, factor.Duration, "0s"), "patience", "`time` limit for creating topics and for a restart; 0s is unlimited")
+	fl.Int64Var(&base.Seed, "seed", 1, "seed of order, schedule, topics and bodies")
 	fl.BoolVar(&f.noProbe, "no-probe", false, "do not measure the limits of the machine")
-	fl.StringVar(&f.probeBudget, "probe-budget", "25s", "`time` for measuring those limits (default 6s; with --reps 25s)")
+	fl.Var(typed(&f.probeBudget, atLeast(1, "measures nothing: use 25s, or --no-probe"), "25s"), "probe-budget",
+		"`time` for measuring those limits (default 6s; with --reps 25s)")
 	fl.StringVar(&f.against, "against", "", "another rmqbench `program` to compare with, in interleaved rounds")
 	fl.BoolVar(&f.profileBroker, "profile-broker", false, "write CPU profiles of the brokers")
 	endGroup(fl, groupMethod)
 
 	fl.StringVar(&f.out, "out", "", "`directory` for the results (default results/TIME)")
 	fl.BoolVar(&f.dryRun, "dry-run", false, "print cells, time and disk space, and measure nothing")
-	fl.BoolVar(&f.resume, "resume", false, "resume the run in --out, or add rounds to it with a higher --budget or --reps")
-	fl.StringVar(&f.label, "label", "", "`name` of the run in reports")
-	fl.BoolVar(&f.keep, "keep", false, "keep the stores")
+	fl.BoolVar(&f.draft.Resume, "resume", false, "resume the run in --out, or add rounds to it with a higher --budget or --reps")
+	fl.StringVar(&f.draft.Label, "label", "", "`name` of the run in reports")
+	fl.BoolVar(&f.draft.Keep, "keep", false, "keep the stores")
 	fl.StringVar(&f.cpuProfile, "cpuprofile", "", "`file` for a CPU profile of rmqbench itself")
 	strictFlag(fl, &f.strict, "exit with 3 if a measurement was disturbed")
 	endGroup(fl, groupOutput)

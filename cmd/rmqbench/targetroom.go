@@ -27,7 +27,7 @@ func (t *target) fits(bytes float64, fix string) error {
 func (f *runFlags) fitTargets(p bench.Plan) error {
 	builds := 1.0
 	switch {
-	case f.resume:
+	case f.draft.Resume:
 		return nil // some rounds are on the disks already; the driver still stops in time
 	case f.against != "":
 		builds = 2

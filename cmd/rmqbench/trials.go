@@ -64,12 +64,12 @@ func (f *trialFlags) planTrials(ctx context.Context, fault string) (p bench.Plan
 	}
 	f.preset(results.FactorFault, fault)
 	f.preset("linger", "0s")
-	f.search = "0s"
-	f.serverWarmup = "0s"
-	f.settle = "0s"
+	f.preset("search", "0s")
+	f.preset("server-warmup", "0s")
+	f.preset("settle", "0s")
 	f.noProbe = true
 	if !f.given("rate") {
-		f.maxBytes = "0" // the default rate bounds the log
+		f.preset("max-bytes", "0") // the default rate bounds the log
 	}
 	if err := f.all.Set("reps", strconv.Itoa(f.trials)); err != nil {
 		return p, err

@@ -1,59 +1,66 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"regexp"
-	"strings"
+	"time"
 
 	"rmq/internal/factor"
 )
 
-// ofFlag returns a parser whose errors name the flag.
-func ofFlag[T any](parse func(string) (T, error)) func(flag, s string) (T, error) {
-	return func(flag, s string) (T, error) {
-		v, err := parse(s)
-		if err != nil {
-			err = usage("--%s=%s %v", flag, s, err)
+// value is a flag that is parsed when it is set. It keeps the text as typed, which manifests record and --resume compares.
+type value struct {
+	text  string
+	parse func(text string) error // its error continues a sentence that begins with the flag and the text
+}
+
+func (v *value) String() string { return v.text }
+func (v *value) Type() string   { return "string" }
+
+func (v *value) Set(text string) error {
+	v.text = text
+	return v.parse(text)
+}
+
+// typed returns a flag that parses its text into *to.
+func typed[T any](to *T, parse func(string) (T, error), byDefault string) *value {
+	*to, _ = parse(byDefault) // it is valid
+	return &value{byDefault, func(text string) (err error) {
+		*to, err = parse(text)
+		return err
+	}}
+}
+
+// atLeast returns a parser of durations that rejects shorter ones.
+func atLeast(least time.Duration, complaint string) func(string) (time.Duration, error) {
+	return func(text string) (time.Duration, error) {
+		d, err := factor.Duration(text)
+		if err == nil && d < least {
+			err = errors.New(complaint)
 		}
-		return v, err
+		return d, err
 	}
 }
 
-var (
-	parseSize     = ofFlag(factor.Size)
-	parseDuration = ofFlag(factor.Duration)
-	parseInt      = ofFlag(factor.Int)
-)
-
-// list splits the levels of a factor at commas.
-func list(flag, s string) ([]string, error) {
-	var out []string
-	for _, v := range strings.Split(s, ",") {
-		v = strings.TrimSpace(v)
-		if v == "" {
-			return nil, usage("--%s=%s has an empty level: separate levels by single commas", flag, s)
+// orWord adds one word and its meaning to a parser.
+func orWord[T any](parse func(string) (T, error), word string, means T) func(string) (T, error) {
+	return func(text string) (T, error) {
+		if text == word {
+			return means, nil
 		}
-		out = append(out, v)
+		return parse(text)
 	}
-	return out, nil
 }
 
-// levels parses every level of a factor.
-func levels[T any](flag, s string, parse func(flag, s string) (T, error)) ([]T, error) {
-	words, err := list(flag, s)
+// list splits the text of a flag as the levels of a factor.
+func list(flag, text string) ([]string, error) {
+	levels, err := factor.Named(flag).Levels(text)
 	if err != nil {
-		return nil, err
+		return nil, &exitError{exitUsage, err}
 	}
-	out := make([]T, 0, len(words))
-	for _, w := range words {
-		v, err := parse(flag, w)
-		if err != nil {
-			return nil, err
-		}
-		out = append(out, v)
-	}
-	return out, nil
+	return levels, nil
 }
 
 // remote matches a path on another host, as rsync, ssh and mount write it.

@@ -205,7 +205,9 @@ func (w *ombWorkload) set(fl *pflag.FlagSet) (notes []string, err error) {
 		if err != nil || f.Changed {
 			return false
 		}
-		err = f.Value.Set(value)
+		if bad := f.Value.Set(value); bad != nil {
+			err = usage("--%s=%s %v", name, value, bad)
+		}
 		return true
 	}
 	note := func(key string, value any, what string) {

@@ -12,17 +12,22 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"rmq/bench"
 	"rmq/cmd/rmqbench/internal/sweep"
 	"rmq/internal/host"
 	"rmq/results"
 	"rmq/results/report"
 )
 
-// turnsByDefault is the number of blocks that each program measures if --reps is not given.
-const turnsByDefault = 10
+// builds returns the number of programs that measure the matrix.
+func (f *runFlags) builds() int {
+	if f.against != "" {
+		return 2
+	}
+	return 1
+}
 
 // side is one of two programs that measure the same matrix in turns.
 type side struct {
@@ -33,12 +38,7 @@ type side struct {
 
 // runAgainst measures the matrix with another build of rmqbench (A) and with this one (B), and compares them. They take
 // turns of one block each, so that a change of the machine's speed affects both.
-func runAgainst(
-	ctx context.Context,
-	cmd *cobra.Command,
-	f *runFlags,
-	stdout, stderr io.Writer,
-) error {
+func runAgainst(ctx context.Context, f *runFlags, p bench.Plan, stdout, stderr io.Writer) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err
@@ -47,16 +47,9 @@ func runAgainst(
 	if err != nil {
 		return usage("--against=%s: %v: name another build of rmqbench", f.against, err)
 	}
-	out := f.out
-	if out == "" {
-		out = filepath.Join("results", runStamp())
-	}
+	out := p.OutDir
 	if _, err := os.Stat(out); err == nil {
 		return usage("%s: %v: choose another --out or remove it", out, results.ErrExists)
-	}
-	turns := f.draft.Reps
-	if !cmd.Flags().Changed("reps") {
-		turns = turnsByDefault
 	}
 
 	a := &side{
@@ -68,11 +61,11 @@ func runAgainst(
 		dir:     filepath.Join(out, "b"),
 	}
 	scratch := filepath.Join(out, "turns")
-	given := flagsForTurns(cmd.Flags())
-	lots := rand.New(rand.NewPCG(uint64(f.draft.Base.Seed), 1))
+	given := flagsForTurns(f.all)
+	lots := rand.New(rand.NewPCG(uint64(p.Base.Seed), 1))
 	var interrupted error
 measuring:
-	for turn := range turns {
+	for turn := range p.Reps {
 		// Draw the order. With a fixed one, a machine that changes in the same rhythm would decide the result.
 		order := []*side{a, b}
 		if lots.IntN(2) == 1 {
@@ -80,7 +73,7 @@ measuring:
 		}
 		for _, s := range order {
 			dir := filepath.Join(scratch, filepath.Base(s.dir)+strconv.Itoa(turn))
-			seed := strconv.FormatInt(f.draft.Base.Seed+int64(turn), 10)
+			seed := strconv.FormatInt(p.Base.Seed+int64(turn), 10)
 			args := append([]string{"run", "--reps=1", "--seed=" + seed, "--out=" + dir}, given...)
 			st, err := oneTurn(ctx, s.program, dir, args)
 			if errors.Is(err, errInterrupted) && turn > 0 {
@@ -92,7 +85,7 @@ measuring:
 			}
 			s.turns = append(s.turns, st)
 		}
-		fmt.Fprintf(stderr, "rmqbench: round %d of %d: %s\n", turn+1, turns, turnRates(a, b))
+		fmt.Fprintf(stderr, "rmqbench: round %d of %d: %s\n", turn+1, p.Reps, turnRates(a, b))
 	}
 
 	// After an interruption one side may be a turn ahead. Only turns that both have finished count.
@@ -139,14 +132,13 @@ func flagsForTurns(fl *pflag.FlagSet) []string {
 		if own[f.Name] {
 			return
 		}
-		v := f.Value.String()
+		values := []string{f.Value.String()}
 		if list, ok := f.Value.(pflag.SliceValue); ok {
-			for _, v := range list.GetSlice() {
-				args = append(args, "--"+f.Name+"="+v)
-			}
-			return
+			values = list.GetSlice()
 		}
-		args = append(args, "--"+f.Name+"="+v)
+		for _, v := range values {
+			args = append(args, "--"+f.Name+"="+v)
+		}
 	})
 	return args
 }

@@ -37,3 +37,10 @@ func TestAgainstDrawsLots(t *testing.T) {
 	require.Len(t, first, 6)
 	require.NotContains(t, []string{"AAAAAA", "BBBBBB", "ABABAB", "BABABA"}, first)
 }
+
+// Proves that both programs get the flags that a command has filled in for the user.
+func TestAgainstPassesGivenFlagsOn(t *testing.T) {
+	f := parsed(t, "--against=other --quick --duration=90s")
+	f.quickly()
+	require.Subset(t, flagsForTurns(f.all), []string{"--topics=1,256", "--duration=90s"})
+}

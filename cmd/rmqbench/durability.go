@@ -32,10 +32,8 @@ func newDurabilityCmd(stdout, stderr io.Writer) *cobra.Command {
   rmqbench durability --repl=sync --write=mmap,direct`,
 		Args: args(cobra.NoArgs, "no arguments, only flags"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := f.forDurability(drive.Missing()); err != nil {
-				return err
-			}
-			return runBench(cmd.Context(), cmd, &f, stdout, stderr)
+			f.forDurability(drive.Missing())
+			return runBench(cmd.Context(), &f, stdout, stderr)
 		},
 		DisableFlagsInUseLine: true,
 	}
@@ -45,29 +43,19 @@ func newDurabilityCmd(stdout, stderr io.Writer) *cobra.Command {
 }
 
 // forDurability sets the flags that the user has left out. noDrive is the reason why the power cannot be cut, or "".
-func (f *runFlags) forDurability(noDrive string) error {
-	given := map[string]string{
-		"driver": factor.Wire,
-		"flush":  "async,sync",
-		"repl":   "none,async,sync,raft",
-		"fault":  "none,kill,powercut",
-	}
+func (f *runFlags) forDurability(noDrive string) {
+	f.give("driver", factor.Wire)
+	f.give("flush", "async,sync")
+	f.give("repl", "none,async,sync,raft")
 	if noDrive != "" && !f.all.Changed("fault") {
-		given["fault"] = "none,kill"
+		f.give("fault", "none,kill")
 		f.notes = append(f.notes, "power cuts are not measured: "+noDrive)
 	}
+	f.give("fault", "none,kill,powercut")
 	if f.quick {
-		given["topics"] = "1"
+		f.give("topics", "1")
 	} else if !f.all.Changed("budget") && !f.given(factor.Replay) {
-		given["reps"] = "2"
-	}
-	for name, value := range given {
-		if f.all.Changed(name) {
-			continue
-		}
-		if err := f.all.Set(name, value); err != nil {
-			return err
-		}
+		f.give("reps", "2")
 	}
 
 	// Two seconds span several of rmq's periodic flushes, unless a key changes them. Other systems leave that to the kernel.
@@ -83,7 +71,6 @@ func (f *runFlags) forDurability(noDrive string) error {
 	}
 	f.preset("segment", "64MiB")
 	f.preset("probe-budget", "6s")
-	return nil
 }
 
 // durabilityOf returns a function for writeFile that draws the chart of the run in dir.

@@ -25,7 +25,7 @@ func TestDurabilityFlags(t *testing.T) {
 		var f runFlags
 		f.declare(pflag.NewFlagSet("", pflag.ContinueOnError))
 		require.NoError(t, f.all.Parse(strings.Fields(c.flags)))
-		require.NoError(t, f.forDurability(c.noDrive))
+		f.forDurability(c.noDrive)
 		require.NoError(t, f.chooseMethod())
 		cells, err := f.allCells()
 		require.NoError(t, err)

@@ -60,7 +60,7 @@ func parseHosts(flag, text string) (all []hosts.Host, _ error) {
 }
 
 // hostOptions checks the flags of a run across hosts against its cells.
-func (f *runFlags) hostOptions(cmd *cobra.Command, cells []results.Cell) (hosts.Options, error) {
+func (f *runFlags) hostOptions(cells []results.Cell) (hosts.Options, error) {
 	nodes, badNodes := parseHosts("hosts", f.hosts)
 	loads, badLoads := parseHosts("load-hosts", cmp.Or(f.loadHosts, hosts.Local))
 	o := hosts.Options{Dir: f.dirs()[0], Nodes: nodes, Loads: loads, Patience: f.hostTimeout}
@@ -78,7 +78,7 @@ func (f *runFlags) hostOptions(cmd *cobra.Command, cells []results.Cell) (hosts.
 		}
 	}
 	for _, name := range local {
-		if cmd.Flags().Changed(name) {
+		if f.all.Changed(name) {
 			return o, usage("--%s works on one machine only: leave it out, or --hosts and --load-hosts", name)
 		}
 	}

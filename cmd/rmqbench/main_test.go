@@ -235,6 +235,6 @@ func parsed(t *testing.T, line string) *runFlags {
 	f.declare(pflag.NewFlagSet("run", pflag.ContinueOnError))
 	require.NoError(t, f.all.Parse(strings.Fields(line)))
 	f.imply()
-	require.NoError(t, f.chooseDriver())
+	f.chooseDriver()
 	return f
 }

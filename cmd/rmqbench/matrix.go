@@ -168,13 +168,14 @@ func (f *runFlags) imply() {
 
 // chooseDriver picks one driver for the whole matrix if none was named: wire as soon as one of its cells is replicated
 // or needs a broker.
-func (f *runFlags) chooseDriver() error {
+func (f *runFlags) chooseDriver() {
 	if f.text("driver") != "" {
-		return nil
+		return
 	}
 	driver := factor.Embedded
 	if f.wantsTLS() || f.text("broker") != "" || f.draft.Base.Kill || f.acrossHosts() || f.varied("repl") || f.varied("target") {
-		return f.all.Lookup("driver").Value.Set(factor.Wire) // a matrix could not be made yet: the modes are not known
+		f.preset("driver", factor.Wire)
+		return // a matrix could not be made yet: the modes are not known
 	}
 	matrix, _ := f.matrix() // cells reports the error
 	for _, levels := range matrix {
@@ -184,7 +185,7 @@ func (f *runFlags) chooseDriver() error {
 			}
 		}
 	}
-	return f.all.Lookup("driver").Value.Set(driver)
+	f.preset("driver", driver)
 }
 
 // leftOut returns a note for each driver that has no counterpart for some of the given flags.

@@ -46,6 +46,9 @@ func (f *runFlags) chooseMethod() error {
 	if f.given(factor.Replay) {
 		f.preset("reps", "1") // a trace may last hours, so only a budget adds rounds
 	}
+	if f.against != "" {
+		f.preset("reps", "10")
+	}
 	if !f.decides {
 		return nil
 	}

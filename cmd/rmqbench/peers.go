@@ -46,14 +46,9 @@ func indexOfSystem(systems []peer.System, name string) int {
 	})
 }
 
-// peersHome returns the folder in which `make peers` installs the servers.
-func peersHome() (string, error) {
-	return cluster.PeersDir()
-}
-
 // addPeers adds the drivers of all peers, and of the programs that cells name. keep leaves the files of the servers.
 func addPeers(drivers map[string]bench.Driver, cells []results.Cell, keep bool) error {
-	home, err := peersHome()
+	home, err := cluster.PeersDir()
 	if err != nil {
 		return err
 	}

@@ -84,7 +84,7 @@ func (f *runFlags) fitSegment() {
 // addProbe has the plan describe and measure this machine.
 func (f *runFlags) addProbe(p *bench.Plan) {
 	p.Env = probe.CollectEnv
-	if f.noProbe || runtime.GOOS != "linux" {
+	if f.noProbe || f.against != "" || runtime.GOOS != "linux" {
 		return
 	}
 	p.Probe = func(ctx context.Context, dir string, progress func(string, int, int)) (results.Probe, error) {
@@ -114,14 +114,6 @@ func (f *runFlags) checked(p bench.Plan) (*bench.Plan, error) {
 
 // preview is --dry-run.
 func (f *runFlags) preview(plan bench.Plan, stdout, stderr io.Writer) error {
-	builds := 1
-	if f.against != "" {
-		builds = 2
-		plan.Probe = nil
-		if !f.all.Changed("reps") {
-			plan.Reps = turnsByDefault
-		}
-	}
 	p, err := f.checked(plan)
 	if err != nil {
 		return err
@@ -144,7 +136,7 @@ func (f *runFlags) preview(plan bench.Plan, stdout, stderr io.Writer) error {
 		took += f.probeBudget * time.Duration(len(f.dirs()))
 	}
 	_, err = fmt.Fprintf(stdout, "\ncells       %d, with --driver=%s\nrounds      %d\ntime        about %v\ndisk space  up to %s\n",
-		len(p.Cells), strings.Join(drivers, ","), p.Reps, (took * time.Duration(builds)).Round(time.Second), results.FormatBytes(float64(bytes)))
+		len(p.Cells), strings.Join(drivers, ","), p.Reps, (took * time.Duration(f.builds())).Round(time.Second), results.FormatBytes(float64(bytes)))
 	if err == nil && p.Budget > 0 {
 		_, err = fmt.Fprintf(stdout, "budget      %v, within which rounds are added while a question is undecided\n", p.Budget)
 	}

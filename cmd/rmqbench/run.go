@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,8 +15,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"rmq/bench"
 	"rmq/bench/driver/embedded"
 	"rmq/bench/driver/grpc"
@@ -23,17 +22,11 @@ import (
 	"rmq/bench/driver/wire"
 	"rmq/cmd/rmqbench/internal/hosts"
 	"rmq/internal/factor"
+	"rmq/internal/lab/cluster"
 	"rmq/internal/version"
 	"rmq/results"
 	"rmq/results/report"
 )
-
-// clients returns the driver that loads brokers as applications do.
-func (f *runFlags) clients() wire.Driver {
-	d := f.wire
-	d.Clients = true
-	return d
-}
 
 // overWire reports whether a driver loads brokers of RocketMQ at their address.
 func overWire(driver string) bool {
@@ -100,9 +93,7 @@ func (f *runFlags) driverNotes(drivers []string) (notes []string) {
 func (f *runFlags) prepare(ctx context.Context) (p bench.Plan, err error) {
 	// Complete the flags first. Each step leaves those alone that the user gave, and the driver depends on all of them.
 	if f.quick {
-		if err := f.quickly(); err != nil {
-			return p, err
-		}
+		f.quickly()
 	}
 	if f.workload != "" {
 		w, err := readWorkload(f.workload)
@@ -116,9 +107,7 @@ func (f *runFlags) prepare(ctx context.Context) (p bench.Plan, err error) {
 		f.notes = append(f.notes, notes...)
 	}
 	f.imply()
-	if err := f.chooseDriver(); err != nil {
-		return p, err
-	}
+	f.chooseDriver()
 
 	flagErr := errors.Join(localPath("out", f.out), checkGates(f.strict))
 	for _, dir := range f.dirs() {
@@ -158,11 +147,8 @@ func (f *runFlags) prepare(ctx context.Context) (p bench.Plan, err error) {
 		return p, err
 	}
 
-	p.OutDir = f.out
+	p.OutDir = cmp.Or(f.out, filepath.Join("results", runStamp()))
 	p.DataDir = f.dirs()[0]
-	if p.OutDir == "" {
-		p.OutDir = filepath.Join("results", runStamp())
-	}
 	p.Version = version.String()
 	p.Command = commandLine()
 	p.Config = f.effective()
@@ -171,9 +157,11 @@ func (f *runFlags) prepare(ctx context.Context) (p bench.Plan, err error) {
 		f.wire.Profile = filepath.Join(p.OutDir, "broker.pprof")
 		f.wire.ProfileFor = p.Base.Duration
 	}
-	if f.wire.PeersDir, err = peersHome(); err != nil {
+	if f.wire.PeersDir, err = cluster.PeersDir(); err != nil {
 		return p, err
 	}
+	clients := f.wire // loads brokers as applications do
+	clients.Clients = true
 	overGRPC := f.wire
 	overGRPC.GRPC = grpc.Dial
 	overGRPC.GRPCAddr = f.grpcAddr
@@ -182,7 +170,7 @@ func (f *runFlags) prepare(ctx context.Context) (p bench.Plan, err error) {
 		factor.Embedded:   embedded.Driver{},
 		factor.Null:       null.Driver{},
 		factor.Wire:       f.wire,
-		factor.Ours:       f.clients(),
+		factor.Ours:       clients,
 		factor.NullServer: wire.Driver{Null: true, Pause: f.pause},
 	}
 	if err := addPeers(p.Drivers, p.Cells, f.draft.Keep); err != nil {
@@ -194,19 +182,14 @@ func (f *runFlags) prepare(ctx context.Context) (p bench.Plan, err error) {
 }
 
 // runBench is the command run.
-func runBench(
-	ctx context.Context,
-	cmd *cobra.Command,
-	f *runFlags,
-	stdout, stderr io.Writer,
-) error {
+func runBench(ctx context.Context, f *runFlags, stdout, stderr io.Writer) error {
 	p, err := f.prepare(ctx)
 	if err != nil {
 		return err
 	}
 	var spread hosts.Options
 	if f.acrossHosts() {
-		if spread, err = f.hostOptions(cmd, p.Cells); err != nil {
+		if spread, err = f.hostOptions(p.Cells); err != nil {
 			return err
 		}
 	}
@@ -215,7 +198,7 @@ func runBench(
 		if slices.ContainsFunc(p.Cells, func(c results.Cell) bool { return atBrokers(c.Driver) }) && !f.varied("target") {
 			fmt.Fprint(stderr, f.brokersAgainst())
 		}
-		return runAgainst(ctx, cmd, f, stdout, stderr)
+		return runAgainst(ctx, f, p, stdout, stderr)
 	}
 
 	if f.dryRun {
@@ -323,10 +306,7 @@ func (f *runFlags) askTargets(ctx context.Context, drivers []string) error {
 				return usage("--%s=%s: the cluster at %s has %s: leave the flag out or use --%s=%s",
 					x.name, f.text(x.name), t.addr, p.Why, x.name, x.has)
 			}
-			// Set marks the flag as given, so a second target must agree.
-			if err := f.all.Set(x.name, x.has); err != nil {
-				return err
-			}
+			f.give(x.name, x.has) // so a second target must agree
 		}
 	}
 	return nil

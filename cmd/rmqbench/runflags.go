@@ -2,7 +2,6 @@ package main
 
 import (
 	"io"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -67,7 +66,7 @@ A flag with a plural value takes a list. Each combination is a cell, with its th
   rmqbench --driver=ours,kafka --load=streaming`,
 		Args: args(cobra.NoArgs, "no arguments, only flags"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return runBench(cmd.Context(), cmd, &f, stdout, stderr)
+			return runBench(cmd.Context(), &f, stdout, stderr)
 		},
 	}
 	f.declare(cmd.Flags())
@@ -162,39 +161,36 @@ func (f *runFlags) preset(name, value string) {
 	}
 }
 
+// give is like preset, but the flag then counts as the user's: later presets leave it alone, and --against passes it on.
+func (f *runFlags) give(name, value string) {
+	f.preset(name, value)
+	_ = f.all.Set(name, f.text(name)) // the flag has accepted this text
+}
+
 // quickly applies --quick: all modes of flush and replication, unless a flag chooses the target or the topics.
-func (f *runFlags) quickly() error {
-	presets := map[string]string{
-		"flush":        "async,sync",
-		"topics":       "1,256",
-		"duration":     "2s",
-		"warmup":       "500ms",
-		"settle":       "0s",
-		"reps":         "1",
-		"label":        "smoke",
-		"probe-budget": "6s",
-		"segment":      "256MiB",
-	}
+func (f *runFlags) quickly() {
+	f.preset("flush", "async,sync")
+	f.preset("topics", "1,256")
+	f.preset("duration", "2s")
+	f.preset("warmup", "500ms")
+	f.preset("settle", "0s")
+	f.preset("reps", "1")
+	f.preset("label", "smoke")
+	f.preset("probe-budget", "6s")
+	f.preset("segment", "256MiB")
+
 	// The other program may be a release with another matrix, so both are given the topics.
-	if f.against != "" && !f.all.Changed("topics") {
-		if err := f.all.Set("topics", presets["topics"]); err != nil {
-			return err
-		}
+	if f.against != "" {
+		f.give("topics", f.text("topics"))
 	}
 	if !slices.ContainsFunc([]string{"driver", "repl", "topics", "target", "path", "hosts", "load-hosts", "workload"}, f.all.Changed) {
 		// Twice the cells, and each measurement starts up to three brokers.
-		maps.Copy(presets, map[string]string{
-			"repl":     "none,async,sync,raft",
-			"topics":   "1",
-			"duration": "1s",
-			"warmup":   "300ms",
-			"segment":  "64MiB",
-		})
+		f.preset("repl", "none,async,sync,raft")
+		f.preset("topics", "1")
+		f.preset("duration", "1s")
+		f.preset("warmup", "300ms")
+		f.preset("segment", "64MiB")
 	}
-	for name, v := range presets {
-		f.preset(name, v)
-	}
-	return nil
 }
 
 // alwaysRecorded are the flags that released manifests have even at their default.

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"rmq/bench/driver/wire"
 	"rmq/internal/factor"
 	"rmq/internal/lab/running"
 	"rmq/remoting"
-	"rmq/results"
 )
 
 // target is a running cluster of rmq or Apache RocketMQ that a run loads.
@@ -22,19 +22,6 @@ type target struct {
 	found      running.Cluster
 	room       running.Room // unknown if it is disposable
 	knownBytes float64      // of log that the run writes at least
-}
-
-// targetsOf returns the targets of some cells, each once, not yet looked up.
-func targetsOf(cells []results.Cell) (all []*target) {
-	seen := map[[2]string]bool{}
-	for _, c := range cells {
-		t := &target{addr: c.Extra[wire.FactorTarget], chosen: c.Extra[factor.Cluster], disposable: c.Extra[factor.Disposable] != ""}
-		if key := [2]string{t.addr, t.chosen}; t.addr != "" && factor.NameServer.Of(c.Driver) && !seen[key] {
-			seen[key] = true
-			all = append(all, t)
-		}
-	}
-	return all
 }
 
 // find looks the target up at its name server, and reads its disks.
@@ -61,15 +48,16 @@ func (t *target) String() string {
 	return fmt.Sprintf("%s, %s", t.addr, t.found)
 }
 
-// findTargets looks up the running clusters of the matrix.
+// findTargets looks up the running clusters of the matrix, each once.
 func (f *runFlags) findTargets(ctx context.Context) error {
 	matrix, _ := f.matrix() // plan reports the error
-	var cells []results.Cell
 	for _, levels := range matrix {
-		cells = append(cells, cellOf(levels))
-	}
-	f.targets = targetsOf(cells)
-	for _, t := range f.targets {
+		t := &target{addr: levels[wire.FactorTarget], chosen: levels[factor.Cluster], disposable: levels[factor.Disposable] != ""}
+		known := slices.ContainsFunc(f.targets, func(other *target) bool { return other.addr == t.addr && other.chosen == t.chosen })
+		if known || t.addr == "" || !factor.NameServer.Of(levels["driver"]) {
+			continue
+		}
+		f.targets = append(f.targets, t)
 		if err := t.find(ctx, f.wire); err != nil {
 			return err
 		}

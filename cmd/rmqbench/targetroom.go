@@ -25,20 +25,13 @@ func (t *target) fits(bytes float64, fix string) error {
 
 // fitTargets rejects a plan that is known not to fit. Deleting a topic frees no log, so all cells and rounds add up.
 func (f *runFlags) fitTargets(p bench.Plan) error {
-	builds := 1.0
-	switch {
-	case f.draft.Resume:
+	if p.Resume {
 		return nil // some rounds are on the disks already; the driver still stops in time
-	case f.against != "":
-		builds = 2
-		if !f.all.Changed("reps") {
-			p.Reps = turnsByDefault
-		}
 	}
 	for _, t := range f.targets {
 		for _, c := range p.Cells {
 			if c.Extra[wire.FactorTarget] == t.addr && c.Extra[factor.Cluster] == t.chosen {
-				t.knownBytes += builds * float64(p.KnownBytes(c))
+				t.knownBytes += float64(f.builds()) * float64(p.KnownBytes(c))
 			}
 		}
 		if err := t.fits(t.knownBytes, "--rate, --duration, --reps or --backlog"); err != nil {

@@ -71,9 +71,7 @@ func (f *trialFlags) planTrials(ctx context.Context, fault string) (p bench.Plan
 	if !f.given("rate") {
 		f.preset("max-bytes", "0") // the default rate bounds the log
 	}
-	if err := f.all.Set("reps", strconv.Itoa(f.trials)); err != nil {
-		return p, err
-	}
+	f.give("reps", strconv.Itoa(f.trials))
 	p, err := f.prepare(ctx)
 	p.Resume = true // --out may hold a benchmark of the same settings
 	for i := range p.Cells {

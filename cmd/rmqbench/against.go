@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,6 +35,7 @@ type side struct {
 	program string
 	dir     string // for the run that its turns are joined into
 	turns   []*results.Store
+	latest  *results.Run
 }
 
 // runAgainst measures the matrix with another build of rmqbench (A) and with this one (B), and compares them. They take
@@ -75,7 +77,7 @@ measuring:
 			dir := filepath.Join(scratch, filepath.Base(s.dir)+strconv.Itoa(turn))
 			seed := strconv.FormatInt(p.Base.Seed+int64(turn), 10)
 			args := append([]string{"run", "--reps=1", "--seed=" + seed, "--out=" + dir}, given...)
-			st, err := oneTurn(ctx, s.program, dir, args)
+			err := s.measure(ctx, dir, args)
 			if errors.Is(err, errInterrupted) && turn > 0 {
 				interrupted = err // whole turns are kept
 				break measuring
@@ -83,7 +85,6 @@ measuring:
 			if err != nil {
 				return err
 			}
-			s.turns = append(s.turns, st)
 		}
 		fmt.Fprintf(stderr, "rmqbench: round %d of %d: %s\n", turn+1, p.Reps, turnRates(a, b))
 	}
@@ -113,7 +114,7 @@ measuring:
 	if interrupted != nil {
 		return interrupted
 	}
-	return noneBroken(a.dir, b.dir)
+	return noneBroken(runs[:]...)
 }
 
 // flagsForTurns repeats the flags that were given, except those that each turn sets for itself or must not get.
@@ -143,31 +144,31 @@ func flagsForTurns(fl *pflag.FlagSet) []string {
 	return args
 }
 
-// oneTurn runs a program to measure one block.
-func oneTurn(ctx context.Context, program, dir string, args []string) (*results.Store, error) {
-	failed := sweep.Child(ctx, program, args...)
+// measure runs the program for one more turn.
+func (s *side) measure(ctx context.Context, dir string, args []string) error {
+	failed := sweep.Child(ctx, s.program, args...)
 	if ctx.Err() != nil {
-		return nil, errInterrupted
+		return errInterrupted
 	}
 
 	// A failure counts only if it left no result. A run that lost messages has one, and the comparison shows the loss.
 	st, err := results.Open(dir)
-	if failed != nil && err != nil {
-		return nil, usage("%s: %v", program, failed)
+	if err != nil {
+		return usage("%s: %v", s.program, cmp.Or(failed, err))
 	}
-	if failed != nil {
-		err = hadRoom(st)
+	s.turns = append(s.turns, st)
+	if s.latest, err = st.Load(); err != nil {
+		return err
 	}
-	return st, err
+	return hadRoom(s.latest)
 }
 
 // turnRates returns the last rate of each side, as far as there is one.
 func turnRates(a, b *side) string {
 	var words []string
 	for _, s := range []*side{a, b} {
-		latest := s.turns[len(s.turns)-1]
-		run, err := latest.Load()
-		if err != nil || len(run.Cells) == 0 || len(run.Cells[0].Reps) == 0 {
+		run := s.latest
+		if len(run.Cells) == 0 || len(run.Cells[0].Reps) == 0 {
 			continue
 		}
 

@@ -8,18 +8,10 @@ import (
 	"rmq/results"
 )
 
-// noneBroken fails if a measurement of the runs in dirs is broken, and names the first.
-func noneBroken(dirs ...string) error {
+// noneBroken fails if a measurement of the runs is broken, and names the first.
+func noneBroken(runs ...*results.Run) error {
 	var broken []string
-	for _, dir := range dirs {
-		st, err := results.Open(dir)
-		if err != nil {
-			return err
-		}
-		run, err := st.Load()
-		if err != nil {
-			return err
-		}
+	for _, run := range runs {
 		broken = append(broken, brokenParts(run)...)
 	}
 	if len(broken) == 0 {
@@ -39,19 +31,17 @@ func brokenParts(run *results.Run) (lines []string) {
 		if len(c.Reps) > 0 && run.Manifest.IsAbsent(c.Cell) {
 			lines = append(lines, c.Cell.ID()+": its system failed during the run")
 		}
-		for _, rep := range c.Reps {
-			for _, part := range rep.Parts() {
-				failed := part.FailedGates()
-				i := slices.IndexFunc(failed, func(g results.Gate) bool { return g.Breaks })
-				if i < 0 {
-					continue
-				}
-				line := fmt.Sprintf("%s, round %d: %s: %s", c.Cell.ID(), rep.Block+1, failed[i].Title(), failed[i].Value)
-				if note := failed[i].Note; note != "" {
-					line += "; " + note
-				}
-				lines = append(lines, line)
+		for rep, part := range c.Measurements {
+			failed := part.FailedGates()
+			i := slices.IndexFunc(failed, func(g results.Gate) bool { return g.Breaks })
+			if i < 0 {
+				continue
 			}
+			line := fmt.Sprintf("%s, round %d: %s: %s", c.Cell.ID(), rep.Block+1, failed[i].Title(), failed[i].Value)
+			if note := failed[i].Note; note != "" {
+				line += "; " + note
+			}
+			lines = append(lines, line)
 		}
 	}
 	return lines

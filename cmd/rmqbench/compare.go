@@ -77,7 +77,7 @@ level of two: --by=repl=raft,sync. B is then ranked also where it guarantees mor
 				}
 				runs[i] = r.Run()
 				if err := strictly(runs[i], strict); err != nil {
-					return usage("--strict: %v", err)
+					return err
 				}
 			}
 			if by != "" {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -262,18 +261,9 @@ func runFailover(ctx context.Context, f *failoverFlags, o failover.Options, stdo
 		return err
 	}
 	r := report.NewFailover(run, &env)
-	if rerr := r.Text(stdout); rerr != nil {
+	if rerr := cmp.Or(r.Text(stdout), writePage(stderr, o.OutDir, r.HTML)); rerr != nil {
 		return errors.Join(err, rerr)
 	}
-	var page bytes.Buffer
-	if rerr := r.HTML(&page); rerr != nil {
-		return errors.Join(err, rerr)
-	}
-	name := filepath.Join(o.OutDir, "report.html")
-	if rerr := results.WriteFileAtomic(name, page.Bytes()); rerr != nil {
-		return errors.Join(err, rerr)
-	}
-	fmt.Fprintln(stderr, "rmqbench: report in", name)
 
 	switch {
 	case ctx.Err() != nil:

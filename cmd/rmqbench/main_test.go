@@ -177,9 +177,14 @@ func TestStrictRun(t *testing.T) {
 		r.Closed.Resources.StealS = results.Ptr(r.Closed.MeasuredS)
 	}})
 	require.NoError(t, err)
-	require.NoError(t, undisturbed(st, []string{"foreign-cpu"}))
+	load := func() *results.Run {
+		run, err := st.Load()
+		require.NoError(t, err)
+		return run
+	}
+	require.NoError(t, undisturbed(load(), []string{"foreign-cpu"}))
 	for _, gates := range [][]string{{allGates}, {"free-disk", "steal"}} {
-		err = undisturbed(st, gates)
+		err = undisturbed(load(), gates)
 		require.EqualError(t, err, "--strict: 4 measurements failed steal")
 		var ee *exitError
 		require.ErrorAs(t, err, &ee)

@@ -137,11 +137,7 @@ func (f *runFlags) addMethod(p *bench.Plan) {
 }
 
 // keptObjectives fails unless every cell with a fixed rate and an objective has kept it.
-func keptObjectives(st *results.Store) error {
-	run, err := st.Load()
-	if err != nil {
-		return err
-	}
+func keptObjectives(run *results.Run) error {
 	counts := map[string]int{}
 	checks := run.Summarize().Objectives()
 	for _, c := range checks {

@@ -109,7 +109,7 @@ func (f *runFlags) prepare(ctx context.Context) (p bench.Plan, err error) {
 	f.imply()
 	f.chooseDriver()
 
-	flagErr := errors.Join(localPath("out", f.out), checkGates(f.strict))
+	flagErr := errors.Join(localPath("out", f.out), strictly(&results.Run{}, f.strict))
 	for _, dir := range f.dirs() {
 		flagErr = errors.Join(flagErr, localPath("dir", dir))
 	}
@@ -249,35 +249,29 @@ func runBench(ctx context.Context, f *runFlags, stdout, stderr io.Writer) error 
 		return err
 	}
 
-	if errors.Is(err, errInterrupted) || ctx.Err() != nil {
+	r, unread := report.New(st)
+	if unread != nil {
+		return cmp.Or(err, unread)
+	}
+	run := r.Run()
+	noRoom := hadRoom(run)
+	switch {
+	case errors.Is(err, errInterrupted) || ctx.Err() != nil:
 		fmt.Fprintf(stderr, "rmqbench: interrupted; what was measured is in %s, marked incomplete\n", st.Dir())
-		err = errors.Join(err, finishReport(st, stdout, stderr))
-		return &exitError{exitInterrupted, onlyOthers(err)}
-	}
-	if len(f.targets) > 0 {
-		if err := hadRoom(st); err != nil {
-			return errors.Join(err, finishReport(st, stdout, stderr))
-		}
-	}
-	if err != nil {
+		return &exitError{exitInterrupted, onlyOthers(errors.Join(err, finishReport(st, r, stdout, stderr)))}
+	case noRoom != nil:
+		return errors.Join(noRoom, finishReport(st, r, stdout, stderr))
+	case err != nil:
 		return fmt.Errorf("%w (what was measured is in %s, marked incomplete)", err, st.Dir())
 	}
-	if err := finishReport(st, stdout, stderr); err != nil {
-		return err
-	}
-	if err := keptPromises(st); err != nil {
-		return err
-	}
-	if err := keptObjectives(st); err != nil {
+
+	if err := cmp.Or(finishReport(st, r, stdout, stderr), keptPromises(run), keptObjectives(run)); err != nil {
 		return err
 	}
 	if f.strict != nil {
-		return undisturbed(st, f.strict)
+		return undisturbed(run, f.strict)
 	}
-	if err := noneBroken(st.Dir()); err != nil {
-		return err
-	}
-	return tookAnything(st)
+	return cmp.Or(noneBroken(run), tookAnything(run))
 }
 
 // askTargets reads from running clusters how they flush and replicate. A flag that disagrees is refused, and one that
@@ -343,29 +337,17 @@ func onlyOthers(err error) error {
 }
 
 // finishReport prints the run and writes its page beside it.
-func finishReport(st *results.Store, stdout, stderr io.Writer) error {
-	r, err := report.New(st)
-	if err != nil {
-		return err
-	}
+func finishReport(st *results.Store, r *report.Renderer, stdout, stderr io.Writer) error {
 	if len(r.Run().Cells) == 0 {
 		return nil
 	}
 	if err := st.AppendHistory(r.History()); err != nil {
 		return err
 	}
-	if err := r.Text(stdout); err != nil {
+	html := func(w io.Writer) error { return r.HTML(w, report.HTMLOptions{}) }
+	if err := cmp.Or(r.Text(stdout), writePage(stderr, st.Dir(), html)); err != nil {
 		return err
 	}
-
-	var page bytes.Buffer
-	if err := r.HTML(&page, report.HTMLOptions{}); err != nil {
-		return err
-	}
-	if err := st.WriteArtifact("report.html", page.Bytes()); err != nil {
-		return err
-	}
-	fmt.Fprintf(stderr, "rmqbench: report in %s\n", filepath.Join(st.Dir(), "report.html"))
 
 	var chart bytes.Buffer
 	if err := r.Durability(&chart); err != nil || chart.Len() == 0 {
@@ -374,66 +356,59 @@ func finishReport(st *results.Store, stdout, stderr io.Writer) error {
 	return writeFile(stderr, filepath.Join(st.Dir(), durabilityChart), copyOf(chart.Bytes()))
 }
 
-// keptPromises fails if acknowledged messages were not kept, or were acknowledged too early.
-func keptPromises(st *results.Store) error {
-	run, err := st.Load()
-	if err != nil {
-		return err
+// writePage writes the HTML report into the directory of its results.
+func writePage(stderr io.Writer, dir string, html func(io.Writer) error) error {
+	path := filepath.Join(dir, "report.html")
+	if err := writeFile(io.Discard, path, html); err != nil {
+		return &exitError{exitFailed, err}
 	}
+	fmt.Fprintln(stderr, "rmqbench: report in", path)
+	return nil
+}
 
+// keptPromises fails if acknowledged messages were not kept, or were acknowledged too early.
+func keptPromises(run *results.Run) error {
 	var bad, full []string
 	weakened := ""
 	early := false
-	for _, c := range run.Cells {
-		for _, rep := range c.Reps {
-			for _, part := range rep.Parts() {
-				if part.DiskFull() {
-					fix := "free some space or name another --dir"
-					if cutsPower(c.Cell) {
-						fix = "raise --disk, " + fix
-					}
-					full = append(full, fmt.Sprintf("the disk was full in %s, round %d: %s", c.Cell.ID(), rep.Block+1, fix))
-				}
-				v := part.Verify
-				if v != nil && !v.OK() {
-					line := fmt.Sprintf("%s, round %d, %s loop: %s", c.Cell.ID(), rep.Block+1, part.Part, v.Said())
-					bad = append(bad, line)
-				}
-				if fault := c.Cell.ID() + ": " + part.KillFault(); part.KillFault() != "" && !slices.Contains(bad, fault) {
-					bad = append(bad, fault)
-				}
-				early = early || part.EarlyAcks()
-				if part.Weakened != "" {
-					weakened = part.Weakened
-				}
+	for rep, part := range run.Measurements {
+		if part.DiskFull() {
+			fix := "free some space or name another --dir"
+			if cutsPower(rep.Cell) {
+				fix = "raise --disk, " + fix
 			}
+			full = append(full, fmt.Sprintf("the disk was full in %s, round %d: %s", rep.Cell.ID(), rep.Block+1, fix))
+		}
+		v := part.Verify
+		if v != nil && !v.OK() {
+			line := fmt.Sprintf("%s, round %d, %s loop: %s", rep.Cell.ID(), rep.Block+1, part.Part, v.Said())
+			bad = append(bad, line)
+		}
+		if fault := rep.Cell.ID() + ": " + part.KillFault(); part.KillFault() != "" && !slices.Contains(bad, fault) {
+			bad = append(bad, fault)
+		}
+		early = early || part.EarlyAcks()
+		if part.Weakened != "" {
+			weakened = part.Weakened
 		}
 	}
 
-	if len(full) > 0 {
-		return &exitError{exitFailed, errors.New(strings.Join(append(full[:1], bad...), "; "))}
-	}
-	if len(bad) > 0 {
-		err := fmt.Errorf("not every message could be read back as it was sent: %s", strings.Join(bad, "; "))
-		return &exitError{exitFailed, err}
-	}
-	if weakened != "" {
-		return &exitError{exitFailed, fmt.Errorf("the target ran with %s: change that, or --flush and --repl", weakened)}
-	}
-	if early {
-		err := errors.New("messages were acknowledged before the flush that their acknowledgement guarantees")
-		return &exitError{exitFailed, err}
+	switch {
+	case len(full) > 0:
+		return errors.New(strings.Join(append(full[:1], bad...), "; "))
+	case len(bad) > 0:
+		return fmt.Errorf("not every message could be read back as it was sent: %s", strings.Join(bad, "; "))
+	case weakened != "":
+		return fmt.Errorf("the target ran with %s: change that, or --flush and --repl", weakened)
+	case early:
+		return errors.New("messages were acknowledged before the flush that their acknowledgement guarantees")
 	}
 	return nil
 }
 
 // tookAnything fails if no setting sustained its load, because then there is no figure to use. One that did is enough,
 // as at the end of a curve.
-func tookAnything(st *results.Store) error {
-	run, err := st.Load()
-	if err != nil {
-		return err
-	}
+func tookAnything(run *results.Run) error {
 	cells := run.Summarize().Cells
 	sustained := func(s *results.CellSummary) bool {
 		// At full speed the rate of consumers that fall behind is a figure too.

@@ -19,14 +19,6 @@ func strictFlag(fl *pflag.FlagSet, gates *[]string, what string) {
 // allGates is the value of a --strict that names no gate.
 const allGates = "all"
 
-// checkGates refuses names that no gate has.
-func checkGates(gates []string) error {
-	if err := strictly(&results.Run{}, gates); err != nil {
-		return usage("--strict: %v", err)
-	}
-	return nil
-}
-
 // strictly makes the named gates invalidate the measurements that fail them. It does nothing without --strict.
 func strictly(run *results.Run, gates []string) error {
 	switch {
@@ -35,15 +27,14 @@ func strictly(run *results.Run, gates []string) error {
 	case len(gates) == 1 && gates[0] == allGates:
 		gates = nil
 	}
-	return run.Strict(gates...)
+	if err := run.Strict(gates...); err != nil {
+		return usage("--strict: %v", err)
+	}
+	return nil
 }
 
 // undisturbed fails if a measurement failed one of the gates that --strict names.
-func undisturbed(st *results.Store, gates []string) error {
-	run, err := st.Load()
-	if err != nil {
-		return err
-	}
+func undisturbed(run *results.Run, gates []string) error {
 	if err := strictly(run, gates); err != nil {
 		return err
 	}
@@ -69,6 +60,6 @@ func undisturbed(st *results.Store, gates []string) error {
 			names = append(names, name)
 		}
 	}
-	err = fmt.Errorf("--strict: %d measurements failed %s", n, strings.Join(names, ", "))
+	err := fmt.Errorf("--strict: %d measurements failed %s", n, strings.Join(names, ", "))
 	return &exitError{exitUndecided, err}
 }

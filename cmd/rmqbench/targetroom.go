@@ -54,18 +54,14 @@ func (t *target) space() string {
 }
 
 // hadRoom fails if a run has ended, or has left a cell out, because its target had no room.
-func hadRoom(st *results.Store) error {
-	run, err := st.Load()
-	if err != nil {
-		return err
-	}
+func hadRoom(run *results.Run) error {
 	reasons := []string{run.Manifest.Reason}
 	for _, a := range run.Manifest.Absent {
 		reasons = append(reasons, a.Why)
 	}
 	for _, reason := range reasons {
 		if why := running.StopIn(reason); why != "" {
-			return fmt.Errorf("%s with --max-bytes, --duration or --reps (what was measured is in %s)", why, st.Dir())
+			return fmt.Errorf("%s with --max-bytes, --duration or --reps (what was measured is in %s)", why, run.Dir)
 		}
 	}
 	return nil

@@ -74,10 +74,6 @@ func find(dir string, levels int) (runs []*results.Run, _ error) {
 }
 
 func readRun(dir string) ([]*results.Run, error) {
-	st, err := results.Open(dir)
-	if err != nil {
-		return nil, err
-	}
-	run, err := st.Load()
+	run, err := results.ReadRun(dir)
 	return []*results.Run{run}, err
 }

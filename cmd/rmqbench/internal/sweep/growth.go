@@ -80,19 +80,15 @@ func matrixPoints(o *Options, rows []matrix, shared ...string) (points []point) 
 // rounds returns the results of a complete run by cell, then by round, or nil if there are none.
 // Ratios are paired, so a round counts only if all its cells are valid.
 func (m matrix) rounds(o *Options) (cells [][]*results.Result) {
-	run := loadRun(filepath.Join(o.Out, m.name))
-	if run == nil || !run.Manifest.Complete {
+	run, err := results.ReadRun(filepath.Join(o.Out, m.name))
+	if err != nil || !run.Manifest.Complete {
 		return nil
 	}
 	for block := range run.Manifest.Reps {
 		var round []*results.Result
-		for _, c := range run.Cells {
-			for _, rep := range c.Reps {
-				for _, r := range rep.Parts() {
-					if rep.Block == block && r.Valid && r.Resources.TargetCPUS != nil {
-						round = append(round, r)
-					}
-				}
+		for rep, r := range run.Measurements {
+			if rep.Block == block && r.Valid && r.Resources.TargetCPUS != nil {
+				round = append(round, r)
 			}
 		}
 		if len(round) != len(run.Cells) {

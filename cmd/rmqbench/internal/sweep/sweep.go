@@ -152,19 +152,6 @@ func Child(ctx context.Context, program string, args ...string) error {
 // Broken begins the error of a run whose only fault is that some measurements are broken.
 const Broken = "broken measurements"
 
-// loadRun returns the run in dir, or nil if there is none that can be read.
-func loadRun(dir string) *results.Run {
-	store, err := results.Open(dir)
-	if err != nil {
-		return nil
-	}
-	run, err := store.Load()
-	if err != nil {
-		return nil
-	}
-	return run
-}
-
 // table is one table of a sweep, and the content of a scenarioFile.
 type table struct {
 	Title string    `json:"title"`

@@ -245,8 +245,8 @@ func (r topicRun) read(o *Options) *outcome {
 	if why, err := os.ReadFile(filepath.Join(dir, StoppedFile)); err == nil {
 		return &outcome{stopped: strings.TrimSpace(string(why))}
 	}
-	run := loadRun(dir)
-	if run == nil {
+	run, err := results.ReadRun(dir)
+	if err != nil {
 		return nil
 	}
 

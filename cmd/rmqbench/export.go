@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rmq/results"
 	"rmq/results/report"
 )
 
@@ -48,10 +49,8 @@ func newExportCmd(stdout, stderr io.Writer) *cobra.Command {
 
 			// omb and hgrm have a file for each setting, so for them --out is a folder.
 			switch {
-			case format == "omb":
-				err = exportOMB(r, out, stdout, stderr)
-			case format == "hgrm":
-				err = exportHgrm(r, out, stdout, stderr)
+			case format == "omb" || format == "hgrm":
+				err = exportEach(r, format, out, stdout, stderr)
 			case out != "":
 				err = writeFile(stderr, out, func(w io.Writer) error {
 					return r.Export(w, format)
@@ -72,64 +71,49 @@ func newExportCmd(stdout, stderr io.Writer) *cobra.Command {
 	return cmd
 }
 
-// exportOMB writes a file for each setting, or prints the only one.
-func exportOMB(r *report.Renderer, out string, stdout, stderr io.Writer) error {
-	all, err := r.OMB()
+// exportEach writes a file for each setting, or prints the only one.
+func exportEach(r *report.Renderer, format, out string, stdout, stderr io.Writer) error {
+	files, err := filesOf(r, format, out)
 	if err != nil {
 		return err
 	}
-	if out == "" && len(all) > 1 {
-		return usage("--format=omb has a file for each of the %d settings: name a folder with --out", len(all))
+	if out == "" && len(files) > 1 {
+		return usage("--format=%s has a file for each of the %d settings: name a folder with --out", format, len(files))
 	}
 
 	// A setting that was measured with both loops exports the rate of the open one, which is easy to misread.
-	for _, c := range r.Run().Cells {
-		bothLoops := len(c.Reps) > 0 && c.Reps[0].Closed != nil && c.Reps[0].Open != nil
-		if bothLoops {
-			fmt.Fprintln(stderr, "rmqbench: publishRate is the load of the latencies, a part of full speed: "+
-				"run with --rate=max to export full speed")
-			break
-		}
+	bothLoops := func(c *results.CellRuns) bool { return len(c.Reps) > 0 && len(c.Reps[0].Parts()) == 2 }
+	if format == "omb" && slices.ContainsFunc(r.Run().Cells, bothLoops) {
+		fmt.Fprintln(stderr, "rmqbench: publishRate is the load of the latencies, a part of full speed: "+
+			"run with --rate=max to export full speed")
 	}
-
-	for i, o := range all {
-		write := func(w io.Writer) error {
-			enc := json.NewEncoder(w)
-			enc.SetIndent("", "  ")
-			return enc.Encode(o)
-		}
-		if out == "" {
+	if out == "" {
+		for _, write := range files {
 			return write(stdout)
 		}
-		path := filepath.Join(out, fmt.Sprintf("%03d.json", i+1))
-		if err := writeFile(stderr, path, write); err != nil {
-			return err
-		}
 	}
-	return nil
+	return writeFiles(stderr, r.Run().Dir, files)
 }
 
-// exportHgrm writes a file for each setting, or prints the only one.
-func exportHgrm(r *report.Renderer, out string, stdout, stderr io.Writer) error {
-	all, err := r.Hgrm()
-	if err != nil {
-		return err
-	}
-	if out == "" && len(all) > 1 {
-		return usage("--format=hgrm has a file for each of the %d settings: name a folder with --out", len(all))
-	}
-	for _, x := range all {
-		write := func(w io.Writer) error {
-			_, err := io.WriteString(w, x.Text)
-			return err
+// filesOf returns the files of omb or hgrm, by their path in dir.
+func filesOf(r *report.Renderer, format, dir string) (map[string]func(io.Writer) error, error) {
+	files := map[string]func(io.Writer) error{}
+	if format == "hgrm" {
+		all, err := r.Hgrm()
+		for _, x := range all {
+			files[filepath.Join(dir, x.Name+".hgrm")] = copyOf([]byte(x.Text))
 		}
-		if out == "" {
-			return write(stdout)
-		}
-		path := filepath.Join(out, x.Name+".hgrm")
-		if err := writeFile(stderr, path, write); err != nil {
-			return err
-		}
+		return files, err
 	}
-	return nil
+	all, err := r.OMB()
+	for i, o := range all {
+		files[filepath.Join(dir, fmt.Sprintf("%03d.json", i+1))] = func(w io.Writer) error { return writeJSON(w, o) }
+	}
+	return files, err
+}
+
+func writeJSON(w io.Writer, v any) error {
+	enc := json.NewEncoder(w)
+	enc.SetIndent("", "  ")
+	return enc.Encode(v)
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -55,9 +54,7 @@ func newProbeCmd(stdout, stderr io.Writer) *cobra.Command {
 			}
 
 			if asJSON {
-				enc := json.NewEncoder(stdout)
-				enc.SetIndent("", "  ")
-				return enc.Encode(p)
+				return writeJSON(stdout, p)
 			}
 			env := probe.CollectEnv(cmd.Context(), dir)
 			if all {

@@ -183,9 +183,6 @@ func writeFiles(stderr io.Writer, source string, files map[string]func(io.Writer
 		contents[path] = b.Bytes()
 	}
 	for _, path := range slices.Sorted(maps.Keys(contents)) {
-		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-			return usage("%v: choose a page that can be written", err)
-		}
 		if err := writeFile(stderr, path, copyOf(contents[path])); err != nil {
 			return err
 		}

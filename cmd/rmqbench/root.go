@@ -57,10 +57,13 @@ var errInterrupted = errors.New("interrupted")
 func realMain(args []string, stdout, stderr io.Writer) int {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
-	signals := make(chan os.Signal, 2)
-	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
-	defer signal.Stop(signals)
-	unwatch := watchSignals(ctx, signals, cancel)
+	// The first signal ends ctx, cleanly. A second one ends the process as usual.
+	signalled, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	unwatch := context.AfterFunc(signalled, func() {
+		signal.Reset()
+		cancel(errInterrupted)
+	})
 	defer unwatch()
 
 	root := newRootCmd(stdout, stderr)

@@ -37,12 +37,14 @@ and 3 without a verdict, as after one round.
 With --by=FACTOR=LEVEL it compares within one run: B is what has that level, A is the rest, or what has the second
 level of two: --by=repl=raft,sync. B is then ranked also where it guarantees more durability than A.`,
 		Args: args(cobra.RangeArgs(1, 2), "two directories of runs, or one with --by"),
-		RunE: func(_ *cobra.Command, dirs []string) error {
-			typed := slices.Clone(dirs)
-			done, err := unpack(dirs)
-			defer done()
-			if err != nil {
-				return err
+		RunE: func(_ *cobra.Command, named []string) (err error) {
+			var tmp scratch
+			defer tmp.remove()
+			dirs := slices.Clone(named)
+			for i := range dirs {
+				if dirs[i], err = tmp.open(named[i]); err != nil {
+					return err
+				}
 			}
 			if (by == "") != (len(dirs) == 2) {
 				return usage("compare takes two directories of runs, or one with --by=FACTOR=LEVEL")
@@ -88,20 +90,18 @@ level of two: --by=repl=raft,sync. B is then ranked also where it guarantees mor
 			}
 
 			c := results.Compare(runs[0], runs[1], opt)
-			c.DirA, c.DirB = typed[0], typed[len(typed)-1] // not the temporary copy of an archive
+			c.DirA, c.DirB = named[0], named[len(named)-1] // not the temporary copy of an archive
 			if err := render(stdout, c); err != nil {
 				return err
 			}
 			if by != "" && len(c.Cells) == 0 && !strings.Contains(by, ",") {
 				fmt.Fprintf(stderr, "rmqbench: name the level of A too: --by=%s,LEVEL\n", by)
 			}
-			if html != "" {
-				page := func(w io.Writer) error {
-					return report.CompareHTML(w, c)
-				}
-				if err := writeFile(stderr, html, page); err != nil {
-					return err
-				}
+			page := func(w io.Writer) error {
+				return report.CompareHTML(w, c)
+			}
+			if err := writeFile(stderr, html, page); err != nil {
+				return err
 			}
 			if failIfSlower.text != "" {
 				code, why := c.SlowerBy(slower)

@@ -34,15 +34,16 @@ func newExportCmd(stdout, stderr io.Writer) *cobra.Command {
   rmqbench export results/peers --format=omb --out peers`,
 		Args: args(cobra.ExactArgs(1), "the directory of one run"),
 		RunE: func(_ *cobra.Command, dirs []string) error {
-			done, err := unpack(dirs)
-			defer done()
+			var tmp scratch
+			defer tmp.remove()
+			dir, err := tmp.open(dirs[0])
 			if err != nil {
 				return err
 			}
 			if !slices.Contains(report.ExportFormats(), format) {
 				return usage("--format=%s is unknown: use %s", format, strings.Join(report.ExportFormats(), ", "))
 			}
-			r, err := openRun(dirs[0])
+			r, err := openRun(dir)
 			if err != nil {
 				return &exitError{exitUsage, err}
 			}

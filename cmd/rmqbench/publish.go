@@ -128,8 +128,9 @@ func (p publication) write(stderr io.Writer, dir string) error {
 	}
 
 	// Make the page from the archive instead of from dir, so that anybody can make it again.
-	r, done, err := openArchive(packed.Bytes())
-	defer done()
+	var tmp scratch
+	defer tmp.remove()
+	r, err := wholeRounds(tmp.unpack(dir, packed.Bytes()))
 	if err != nil {
 		return err
 	}
@@ -190,17 +191,16 @@ func writeFiles(stderr io.Writer, source string, files map[string]func(io.Writer
 	return nil
 }
 
-// openArchive returns the whole blocks of a packed run. done removes its files; call it also after an error.
-func openArchive(packed []byte) (r *report.Renderer, done func(), err error) {
-	dir, done, err := unpackTemp(bytes.NewReader(packed))
+// wholeRounds returns the finished rounds of a run that has just been unpacked into dir, or the error of that.
+func wholeRounds(dir string, err error) (*report.Renderer, error) {
 	if err != nil {
-		return nil, done, err
+		return nil, err
 	}
-	if r, err = report.Open(dir); err != nil {
-		return nil, done, &exitError{exitUsage, err}
+	r, err := report.Open(dir)
+	if err != nil {
+		return nil, &exitError{exitUsage, err}
 	}
-	r, err = r.Whole()
-	return r, done, err
+	return r.Whole()
 }
 
 // writeOverviews makes the overview from the archives and the headlines of the page, for the pages that have one.
@@ -209,18 +209,15 @@ func (p publication) writeOverviews(stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
+	var tmp scratch
+	defer tmp.remove()
 	var runs []*report.Renderer
 	for _, e := range entries {
 		section, isRun := strings.CutSuffix(e.Name(), runSuffix)
 		if page, _ := pageWith(p.page, section); !isRun || page == nil { // a wrong section has no run
 			continue
 		}
-		packed, err := os.ReadFile(filepath.Join(filepath.Dir(p.page), e.Name()))
-		if err != nil {
-			return err
-		}
-		r, done, err := openArchive(packed)
-		defer done()
+		r, err := wholeRounds(tmp.open(filepath.Join(filepath.Dir(p.page), e.Name())))
 		if err != nil {
 			return err
 		}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"io"
 	"os"
 	"path/filepath"
@@ -29,10 +28,11 @@ func (p publication) writeReport(stderr io.Writer, source string) error {
 	}
 
 	// All files come from the archive, so that anybody can make them again.
-	dir, remove, err := unpackTemp(bytes.NewReader(packed))
-	defer remove()
+	var tmp scratch
+	defer tmp.remove()
+	dir, err := tmp.unpack(source, packed)
 	if err != nil {
-		return usage("%s: %v", source, err)
+		return err
 	}
 	r, err := performance.Open(dir)
 	if err != nil {

@@ -121,14 +121,14 @@ func sameFiles(t *testing.T, kept, made string) {
 func samePage(t *testing.T, docs, name, stem string, prose []byte) {
 	t.Helper()
 	archive := filepath.Join(docs, stem+"-run"+results.ArchiveSuffix)
-	dirs := []string{archive}
-	done, err := unpack(dirs)
-	defer done()
+	var tmp scratch
+	defer tmp.remove()
+	dir, err := tmp.open(archive)
 	require.NoError(t, err)
 	out := t.TempDir()
 	if prose != nil {
 		require.NoError(t, os.WriteFile(filepath.Join(out, name), prose, 0o644))
 	}
-	require.NoError(t, publication{page: filepath.Join(out, name)}.write(io.Discard, dirs[0]))
+	require.NoError(t, publication{page: filepath.Join(out, name)}.write(io.Discard, dir))
 	sameFiles(t, docs, out)
 }

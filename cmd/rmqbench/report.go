@@ -30,29 +30,27 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 		Short: "Print the report of a run",
 		Args:  args(cobra.ExactArgs(1), "the directory of one run, or its archive"),
 		RunE: func(_ *cobra.Command, dirs []string) error {
-			// Look at the name first: unpack replaces it by that of a temporary folder.
-			named := dirs[0]
-			packed := strings.HasSuffix(named, results.ArchiveSuffix)
-			done, err := unpack(dirs)
-			defer done()
+			var tmp scratch
+			defer tmp.remove()
+			dir, err := tmp.open(dirs[0])
 			if err != nil {
 				return err
 			}
-			if publish.page != "" && performance.IsReport(dirs[0]) {
-				return publish.writeReport(stderr, named)
+			if publish.page != "" && performance.IsReport(dir) {
+				return publish.writeReport(stderr, dirs[0])
 			}
 			if publish.page != "" {
-				return publish.write(stderr, dirs[0])
+				return publish.write(stderr, dir)
 			}
 			if publish.section != "" || publish.overview != "" {
 				return usage("--section and --overview need --publish=PAGE.md")
 			}
 
-			show, err := openReport(dirs[0], html, packed, details)
+			show, err := openReport(dir, html, dir != dirs[0], details)
 			if err != nil {
 				return &exitError{exitUsage, err}
 			}
-			if err := writeFile(stderr, svg, durabilityOf(dirs[0])); err != nil {
+			if err := writeFile(stderr, svg, durabilityOf(dir)); err != nil {
 				return err
 			}
 			if err := writeFile(stderr, html, show.html); err != nil {
@@ -87,45 +85,38 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 	return cmd
 }
 
-// unpack replaces each archive in dirs by a temporary folder with its content. done removes those folders; call it also
-// after an error.
-func unpack(dirs []string) (done func(), err error) {
-	var removals []func()
-	done = func() {
-		for _, remove := range removals {
-			remove()
-		}
+// scratch holds the temporary folders of unpacked archives.
+type scratch []string
+
+func (s *scratch) remove() {
+	for _, dir := range *s {
+		_ = host.RemoveAll(dir) // a copy
 	}
-	for i, path := range dirs {
-		if !strings.HasSuffix(path, results.ArchiveSuffix) {
-			continue
-		}
-		f, err := os.Open(path)
-		if err != nil {
-			return done, usage("%v: name the folder of a run, or its archive", err)
-		}
-		dir, remove, unpackErr := unpackTemp(f)
-		if dir == "" {
-			return done, errors.Join(unpackErr, f.Close())
-		}
-		removals = append(removals, remove)
-		if err := errors.Join(unpackErr, f.Close()); err != nil {
-			return done, usage("%s: %v: name an archive that rmqbench report --publish has written", path, err)
-		}
-		dirs[i] = dir
-	}
-	return done, nil
 }
 
-// unpackTemp unpacks an archive into a temporary directory; dir is empty if it cannot make one. Call remove also after
-// an error.
-func unpackTemp(archive io.Reader) (dir string, remove func(), err error) {
-	dir, err = os.MkdirTemp("", "rmqbench-")
+// unpack returns a new folder with the content of an archive that was read or made from source.
+func (s *scratch) unpack(source string, packed []byte) (string, error) {
+	dir, err := os.MkdirTemp("", "rmqbench-")
 	if err != nil {
-		return "", func() {}, err
+		return "", err
 	}
-	remove = func() { _ = host.RemoveAll(dir) } // a copy
-	return dir, remove, results.Unpack(archive, dir)
+	*s = append(*s, dir)
+	if err := results.Unpack(bytes.NewReader(packed), dir); err != nil {
+		return "", usage("%s: %v: name an archive that rmqbench report --publish has written", source, err)
+	}
+	return dir, nil
+}
+
+// open returns path, or a folder with its content if it is an archive.
+func (s *scratch) open(path string) (string, error) {
+	if !strings.HasSuffix(path, results.ArchiveSuffix) {
+		return path, nil
+	}
+	packed, err := os.ReadFile(path)
+	if err != nil {
+		return "", usage("%v: name the folder of a run, or its archive", err)
+	}
+	return s.unpack(path, packed)
 }
 
 // writeFile writes the output of render to path. It does nothing if path is empty.

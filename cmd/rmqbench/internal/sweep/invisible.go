@@ -16,19 +16,16 @@ var invisibleSweep = scenarioSweep("invisible",
 	"Memory for messages that are received and not acknowledged",
 	"Receive --messages over gRPC without acknowledging them, kill the broker, and acknowledge all with their old "+
 		"receipts. Prints the broker's memory after each step, and fails if a message shows again.",
-	scenario{"invisible", invisible},
+	scenario{"invisible", client.ProducerOptions{AutoBatch: true}, invisible},
 )
 
 func invisible(b *broker, n int) table {
 	t := newTable(grouped(n)+" invisible messages", "", "live heap", "more, per message", "resident without page cache")
 	w := grpcclient.Wish{Group: "Workers", Topic: normalTopic, Most: 32, Invisible: time.Hour}
 	b.makeTopic(w.Topic, queues, "")
-	p, ok := b.producer(client.ProducerOptions{AutoBatch: true})
-	if !ok {
-		return t
-	}
 	c, err := grpcclient.New("rmqbench", brokerName, b.grpcAddr)
-	if !b.ok(err) {
+	if err != nil {
+		b.fail(err)
 		return t
 	}
 	defer c.Vanish()
@@ -45,7 +42,7 @@ func invisible(b *broker, n int) table {
 		return n
 	}
 
-	b.send(p, n, func(int) *client.Message { return &client.Message{Topic: w.Topic, Body: []byte("x")} })
+	b.send(n, func(int) *client.Message { return &client.Message{Topic: w.Topic, Body: []byte("x")} })
 	startWithout := b.restart(connect)
 	base := b.footprint()
 	show := func(when string, f footprint) {
@@ -67,7 +64,7 @@ func invisible(b *broker, n int) table {
 	b.expect("unacknowledged messages after all acks", unacknowledged(), 0)
 	show("all acknowledged", b.footprint())
 	t.Note = fmt.Sprintf("The restart took %s, and %s with none invisible.\n",
-		formatDuration(startWith), formatDuration(startWithout))
+		results.FormatDuration(startWith), results.FormatDuration(startWithout))
 	return t
 }
 

@@ -21,7 +21,7 @@ var liteSweep = scenarioSweep("lite",
 	"Create a lite topic for each of --messages, then give each a consumer offset and a subscriber. "+
 		"Prints the memory per lite topic and the restart time after each step, the broker's CPU per message for "+
 		"10,000 active lite topics, and the time to delete all. For their throughput, see rmqbench sweep topics.",
-	scenario{"lite", liteTopics},
+	scenario{"lite", client.ProducerOptions{AutoBatch: true}, liteTopics},
 )
 
 const (
@@ -35,7 +35,6 @@ func liteName(i int) string { return "session-" + strconv.Itoa(i) }
 // sessions is a broker with a parent of lite topics, and consumers of it that speak remoting.
 type sessions struct {
 	*broker
-	producer  *client.Producer
 	wire      *remoting.Client
 	consumers int
 }
@@ -44,16 +43,13 @@ func liteTopics(b *broker, n int) table {
 	t := newTable(grouped(n)+" lite topics", "", "live heap, each", "resident, each", "resident", "restart after kill -9")
 	active := min(n, 10_000)
 	b.makeTopic(liteParent, 1, "+message.type=LITE")
-	p, ok := b.producer(client.ProducerOptions{AutoBatch: true})
-	if !ok {
-		return t
-	}
 	wire, err := remoting.NewClient(b.ctx, remoting.ClientOptions{DialTimeout: stepTimeout})
-	if !b.ok(err) {
+	if err != nil {
+		b.fail(err)
 		return t
 	}
 	defer func() { _ = wire.Close() }() // every call has returned
-	s := &sessions{broker: b, producer: p, wire: wire, consumers: (n + liteQuota - 1) / liteQuota}
+	s := &sessions{broker: b, wire: wire, consumers: (n + liteQuota - 1) / liteQuota}
 
 	s.subscribe(active)
 	few := s.cpuPerMessage(active)
@@ -63,7 +59,7 @@ func liteTopics(b *broker, n int) table {
 		took := b.restart(func() { s.awaitIndex(n) })
 		f := b.footprint()
 		t.add(what, each(f.live-base.live, n), each(f.resident-base.resident, n),
-			results.FormatBytes(f.resident), formatDuration(took))
+			results.FormatBytes(f.resident), results.FormatDuration(took))
 	}
 
 	s.sendTo(n-active, func(i int) int { return active + i })
@@ -83,14 +79,14 @@ func liteTopics(b *broker, n int) table {
 	t.Note = fmt.Sprintf("Memory is the growth since the first %s lite topics, divided by all.\n"+
 		"Broker CPU to store, deliver and acknowledge a message of those first ones, with %d consumers: %s alone, %s among all.\n"+
 		"Deleting the parent topic took %s.\n",
-		grouped(active), s.consumers, results.FormatUS(few), results.FormatUS(many), formatDuration(time.Since(began)))
+		grouped(active), s.consumers, results.FormatUS(few), results.FormatUS(many), results.FormatDuration(time.Since(began)))
 	return t
 }
 
 // sendTo sends n messages, each to the lite topic that of chooses.
 func (s *sessions) sendTo(n int, of func(i int) int) {
 	body := make([]byte, 100)
-	s.send(s.producer, n, func(i int) *client.Message {
+	s.send(n, func(i int) *client.Message {
 		return &client.Message{Topic: liteParent, LiteTopic: liteName(of(i)), Body: body}
 	})
 }

@@ -24,8 +24,9 @@ import (
 
 // scenario is a point whose steps are no steady load. It runs on a new broker, and returns its table.
 type scenario struct {
-	name  string
-	steps func(b *broker, messages int) table
+	name     string
+	producer client.ProducerOptions
+	steps    func(b *broker, messages int) table
 }
 
 // scenarioFile in the directory of a scenario has its table.
@@ -84,6 +85,11 @@ func (sc scenario) measure(ctx context.Context, o *Options, dir string) (err err
 	}
 	defer b.stop()
 
+	sc.producer.Group = "rmqbench"
+	sc.producer.Timeout = stepTimeout
+	if b.producer, err = b.client.NewProducer(sc.producer); err != nil {
+		return err
+	}
 	t := sc.steps(b, o.Messages)
 	if err := context.Cause(b.ctx); err != nil {
 		return err
@@ -104,6 +110,7 @@ type broker struct {
 	node     *cluster.Node
 	grpcAddr string
 	client   *client.Client
+	producer *client.Producer // ends with the client
 }
 
 const (
@@ -196,18 +203,10 @@ func (b *broker) makeTopic(topic string, queues int32, attributes string) {
 	})
 }
 
-// producer returns a producer that ends with the client, or false after an error.
-func (b *broker) producer(o client.ProducerOptions) (*client.Producer, bool) {
-	o.Group = "rmqbench"
-	o.Timeout = stepTimeout
-	p, err := b.client.NewProducer(o)
-	return p, b.ok(err)
-}
-
 // send sends n messages synchronously, from 64 goroutines.
-func (b *broker) send(p *client.Producer, n int, message func(i int) *client.Message) {
+func (b *broker) send(n int, message func(i int) *client.Message) {
 	b.parallel(n, func(i int) error {
-		_, err := p.Send(b.ctx, message(i))
+		_, err := b.producer.Send(b.ctx, message(i))
 		return err
 	})
 }
@@ -268,8 +267,4 @@ func (b *broker) footprint() (f footprint) {
 // each formats a share of a difference in memory.
 func each(bytes float64, n int) string {
 	return fmt.Sprintf("%.0f B", bytes/float64(n))
-}
-
-func formatDuration(d time.Duration) string {
-	return results.FormatUS(float64(d.Microseconds()))
 }

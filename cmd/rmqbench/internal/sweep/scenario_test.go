@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/client"
 	"rmq/internal/lab/labtest"
 )
 
@@ -49,7 +50,7 @@ func TestScenarios(t *testing.T) {
 // Proves that a scenario whose broker dies ends with an error and saves no figures.
 func TestScenarioFails(t *testing.T) {
 	t.Parallel()
-	s := scenarioSweep("dies", "", "", scenario{"dies", func(b *broker, n int) table {
+	s := scenarioSweep("dies", "", "", scenario{"dies", client.ProducerOptions{}, func(b *broker, n int) table {
 		b.node.Kill()
 		return liteTopics(b, n)
 	}})

@@ -17,15 +17,15 @@ var timersSweep = scenarioSweep("timers",
 	"burst stores --messages that are due at the same time, and measures how long their delivery takes "+
 		"and the latency of normal sends meanwhile. precision sends 10,000 timed messages a second, "+
 		"and measures how late they reach their topic.",
-	scenario{"burst", timerBurst},
-	scenario{"precision", timerPrecision},
+	scenario{"burst", client.ProducerOptions{}, timerBurst},
+	scenario{"precision", client.ProducerOptions{}, timerPrecision},
 )
 
 var transactionsSweep = scenarioSweep("transactions",
 	"Broker CPU per message in a transaction, against a normal send",
 	"Send --messages of 100 bytes normally and in committed transactions, in five alternating rounds, "+
 		"and compare the broker's CPU per message.",
-	scenario{"transactions", transactions},
+	scenario{"transactions", client.ProducerOptions{CheckTransaction: client.CheckFunc(commit[*client.MessageExt])}, transactions},
 )
 
 const (
@@ -35,7 +35,7 @@ const (
 )
 
 // sendTimed sends n messages that are due when at says. The body of each is its due time in milliseconds.
-func (b *broker) sendTimed(p *client.Producer, n int, at func(i int) time.Time) {
+func (b *broker) sendTimed(n int, at func(i int) time.Time) {
 	room := make(chan struct{}, 4096)
 	done := func(_ *client.SendResult, err error) {
 		b.ok(err)
@@ -45,7 +45,7 @@ func (b *broker) sendTimed(p *client.Producer, n int, at func(i int) time.Time) 
 		room <- struct{}{}
 		due := at(i)
 		m := &client.Message{Topic: timedTopic, Body: strconv.AppendInt(nil, due.UnixMilli(), 10), DeliverAt: due}
-		if err := p.SendAsync(b.ctx, m, done); err != nil {
+		if err := b.producer.SendAsync(b.ctx, m, done); err != nil {
 			done(nil, err)
 		}
 	}
@@ -75,7 +75,7 @@ func percentiles(title string, all []time.Duration) []string {
 	row := []string{title}
 	for _, share := range []float64{0.5, 0.99, 0.999, 1} {
 		if len(all) > 0 {
-			row = append(row, formatDuration(all[int(float64(len(all)-1)*share)]))
+			row = append(row, results.FormatDuration(all[int(float64(len(all)-1)*share)]))
 		}
 	}
 	return row
@@ -84,15 +84,11 @@ func percentiles(title string, all []time.Duration) []string {
 func timerBurst(b *broker, n int) (t table) {
 	b.makeTopic(timedTopic, queues, "")
 	b.makeTopic(normalTopic, queues, "")
-	p, ok := b.producer(client.ProducerOptions{})
-	if !ok {
-		return t
-	}
 	// latencies sends one normal message at a time, at least one, until enough reports true.
 	latencies := func(enough func(sent int) bool) (took []time.Duration) {
 		for len(took) == 0 || !enough(len(took)) && run.Sleep(b.ctx, time.Millisecond, nil) {
 			began := time.Now()
-			_, err := p.Send(b.ctx, &client.Message{Topic: normalTopic, Body: []byte("x")})
+			_, err := b.producer.Send(b.ctx, &client.Message{Topic: normalTopic, Body: []byte("x")})
 			b.ok(err)
 			took = append(took, time.Since(began))
 		}
@@ -103,20 +99,20 @@ func timerBurst(b *broker, n int) (t table) {
 	const storedPerS = 15_000 // by a slow machine
 	lead := time.Second + time.Duration(n)*time.Second/storedPerS
 	due := time.Now().Add(lead)
-	b.sendTimed(p, n, func(int) time.Time { return due })
+	b.sendTimed(n, func(int) time.Time { return due })
 	overdue := time.Since(due)
 	run.Sleep(b.ctx, -overdue, nil)
 	during := latencies(func(int) bool {
 		return b.stored(timedTopic) >= int64(n) || time.Since(due) > lead+stepTimeout
 	})
 
-	title := fmt.Sprintf("%s messages that were due at once came within %s", grouped(n), formatDuration(time.Since(due)))
+	title := fmt.Sprintf("%s messages that were due at once came within %s", grouped(n), results.FormatDuration(time.Since(due)))
 	b.expect("messages delivered", b.stored(timedTopic), n)
 	t = newTable(title, "latency of normal sends", "p50", "p99", "p99.9", "maximum")
 	t.add(percentiles("before", before)...)
 	t.add(percentiles("meanwhile", during)...)
 	if overdue > 0 {
-		t.Note = "This was no burst: the last message was stored " + formatDuration(overdue) + " after its due time.\n"
+		t.Note = "This was no burst: the last message was stored " + results.FormatDuration(overdue) + " after its due time.\n"
 	}
 	return t
 }
@@ -127,12 +123,8 @@ func timerPrecision(b *broker, n int) (t table) {
 		ahead = 2 * time.Second
 	)
 	b.makeTopic(timedTopic, queues, "")
-	p, ok := b.producer(client.ProducerOptions{})
-	if !ok {
-		return t
-	}
 	began := time.Now()
-	b.sendTimed(p, n, func(i int) time.Time {
+	b.sendTimed(n, func(i int) time.Time {
 		at := began.Add(time.Duration(i) * time.Second / perS)
 		time.Sleep(time.Until(at))
 		return at.Add(ahead)
@@ -167,25 +159,22 @@ func timerPrecision(b *broker, n int) (t table) {
 	return t
 }
 
+// commit decides a transaction, and the check of one.
+func commit[T any](context.Context, T) client.Outcome { return client.Commit }
+
 func transactions(b *broker, n int) (t table) {
 	const rounds = 5 // the machine may change meanwhile
 	b.makeTopic(normalTopic, queues, "")
-	check := func(context.Context, *client.MessageExt) client.Outcome { return client.Commit }
-	commit := func(context.Context, *client.SendResult) client.Outcome { return client.Commit }
-	p, ok := b.producer(client.ProducerOptions{CheckTransaction: client.CheckFunc(check)})
-	if !ok {
-		return t
-	}
 	message := func(int) *client.Message {
 		return &client.Message{Topic: normalTopic, Body: make([]byte, 100)}
 	}
 
 	var normal, committed float64
 	for round := range rounds {
-		normal += b.cpuUS(func() { b.send(p, n, message) })
+		normal += b.cpuUS(func() { b.send(n, message) })
 		committed += b.cpuUS(func() {
 			b.parallel(n, func(i int) error {
-				r, err := p.SendTransaction(b.ctx, message(i), commit)
+				r, err := b.producer.SendTransaction(b.ctx, message(i), commit[*client.SendResult])
 				if err != nil {
 					return err
 				}

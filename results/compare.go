@@ -624,11 +624,7 @@ func warnings(a, b *Run) []string {
 
 	// The probe before and after a run shows whether the machine changed during it.
 	for i, r := range []*Run{a, b} {
-		moved := map[string]float64{}
-		for _, d := range r.Probe.Drifts() {
-			moved[d.Name] = d.Ratio
-		}
-		if name, ratio := farthest(moved, 1.1); name != "" {
+		if name, ratio := farthest(r.Probe, 1.1); name != "" {
 			add("The machine changed during %c: ×%.2f in \"%s\".", 'A'+i, ratio, name)
 		}
 	}
@@ -637,14 +633,8 @@ func warnings(a, b *Run) []string {
 
 	// The probes at the start of the two runs show whether it changed between them.
 	if a.Probe != nil && b.Probe != nil {
-		moved := map[string]float64{}
-		for _, l := range a.Probe.Start.Limits {
-			o, ok := b.Probe.Start.Find(l.Name)
-			if ok && l.Value > 0 {
-				moved[l.Name] = o.Value / l.Value
-			}
-		}
-		if name, ratio := farthest(moved, 1.25); name != "" {
+		between := &Probe{Start: a.Probe.Start, End: &b.Probe.Start}
+		if name, ratio := farthest(between, 1.25); name != "" {
 			add("The machine was not the same before A and before B: ×%.2f in \"%s\".", ratio, name)
 		}
 	}
@@ -653,14 +643,13 @@ func warnings(a, b *Run) []string {
 
 // farthest returns the title and the ratio of the limit that moved most, up or down. The title is "" when none moved by
 // more than the factor least.
-func farthest(ratios map[string]float64, least float64) (title string, ratio float64) {
+func farthest(p *Probe, least float64) (title string, ratio float64) {
 	far := math.Log(least)
-	for _, name := range slices.Sorted(maps.Keys(ratios)) {
-		d := math.Abs(math.Log(ratios[name]))
-		if d > far && !math.IsInf(d, 0) {
+	for _, drift := range p.Drifts() {
+		if d := math.Abs(math.Log(drift.Ratio)); d > far {
 			far = d
-			ratio = ratios[name]
-			title = cmp.Or(LimitTitle(name), name)
+			ratio = drift.Ratio
+			title = cmp.Or(LimitTitle(drift.Name), drift.Name)
 		}
 	}
 	return title, ratio

@@ -50,9 +50,10 @@ func peersFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writ
 	if len(absent) == len(p.Cells) {
 		return usage("%s", absent[p.Cells[0].ID()])
 	}
-	if err := f.enter(p, stderr); err != nil {
+	if err := aloneOnLoopback(p.Cells); err != nil {
 		return err
 	}
+	printNotes(stderr, f.notes)
 	if f.out == "" {
 		if p.OutDir, err = os.MkdirTemp("", "rmqbench-failover-"); err != nil {
 			return err

@@ -39,13 +39,6 @@ func peerNames() (names []string) {
 	return names
 }
 
-// indexOfSystem returns the index of the system with the given driver name, or -1.
-func indexOfSystem(systems []peer.System, name string) int {
-	return slices.IndexFunc(systems, func(s peer.System) bool {
-		return s.Name() == name
-	})
-}
-
 // addPeers adds the drivers of all peers, and of the programs that cells name. keep leaves the files of the servers.
 func addPeers(drivers map[string]bench.Driver, cells []results.Cell, keep bool) error {
 	home, err := cluster.PeersDir()
@@ -72,7 +65,7 @@ func consumes(driver string) bool {
 	if atBrokers(driver) {
 		return true
 	}
-	i := indexOfSystem(peers, driver)
+	i := slices.Index(peerNames(), driver)
 	return i >= 0 && peer.Consumes(peers[i])
 }
 

@@ -118,9 +118,7 @@ func (f *runFlags) preview(plan bench.Plan, stdout, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
-	for _, n := range p.Notes {
-		fmt.Fprintln(stderr, "rmqbench:", n)
-	}
+	printNotes(stderr, p.Notes)
 
 	names := report.CellNames(p.Cells)
 	drivers := strings.Split(f.text("driver"), ",")
@@ -148,7 +146,7 @@ func (f *runFlags) preview(plan bench.Plan, stdout, stderr io.Writer) error {
 	for _, t := range f.targets {
 		fmt.Fprintln(stdout, "target     ", t)
 		fmt.Fprintln(stdout, "its disks  ", t.space())
-		t.warn(stderr)
+		printNotes(stderr, t.room.Unread)
 	}
 	return err
 }

@@ -145,9 +145,10 @@ func runPowerCuts(ctx context.Context, f *cutFlags, stdout, stderr io.Writer) er
 	if err != nil {
 		return err
 	}
-	if err := f.enter(p, stderr); err != nil {
+	if err := aloneOnLoopback(p.Cells); err != nil {
 		return err
 	}
+	printNotes(stderr, f.notes)
 
 	for _, c := range p.Cells {
 		if f.missing && run.Has(c, f.trials) {

@@ -103,6 +103,12 @@ func oneLine(err error) string {
 	return strings.Join(lines, "; ")
 }
 
+func printNotes(stderr io.Writer, notes []string) {
+	for _, note := range notes {
+		fmt.Fprintln(stderr, "rmqbench:", note)
+	}
+}
+
 // commandLine returns the command of this process, as a run records it.
 func commandLine() []string {
 	return append([]string{"rmqbench"}, os.Args[1:]...)

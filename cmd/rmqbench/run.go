@@ -214,9 +214,7 @@ func runBench(ctx context.Context, f *runFlags, stdout, stderr io.Writer) error 
 		return err
 	}
 	f.tellTargets(stderr)
-	for _, n := range checked.Notes {
-		fmt.Fprintln(stderr, "rmqbench:", n)
-	}
+	printNotes(stderr, checked.Notes)
 
 	if !f.noProbe && runtime.GOOS != "linux" {
 		fmt.Fprintln(stderr, "rmqbench: the limits of the machine are not measured: the probe needs Linux")

@@ -72,15 +72,8 @@ func (f *runFlags) tellTargets(stderr io.Writer) {
 	}
 }
 
-// tell names the target.
+// tell names the target, and the brokers whose disks cannot be watched.
 func (t *target) tell(stderr io.Writer) {
 	fmt.Fprintln(stderr, "rmqbench: target", t)
-	t.warn(stderr)
-}
-
-// warn names the brokers whose disks cannot be watched.
-func (t *target) warn(stderr io.Writer) {
-	for _, line := range t.room.Unread {
-		fmt.Fprintln(stderr, "rmqbench:", line)
-	}
+	printNotes(stderr, t.room.Unread)
 }

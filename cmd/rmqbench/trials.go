@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"maps"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -86,7 +86,7 @@ func (f *trialFlags) planTrials(ctx context.Context, fault string) (p bench.Plan
 
 // describeTarget returns the system of a cell, with the settings that decide what it loses.
 func (f *trialFlags) describeTarget(c results.Cell) results.Target {
-	if i := indexOfSystem(peers, c.Driver); i >= 0 {
+	if i := slices.Index(peerNames(), c.Driver); i >= 0 {
 		return peers[i].Describe(filepath.Join(f.wire.PeersDir, c.Driver), c)
 	}
 	if !factor.IsRMQ(c.Driver) {
@@ -148,17 +148,6 @@ func checkTrials(p bench.Plan) (absent map[string]string, _ error) {
 		absent[a.Cell.ID()] = a.Why
 	}
 	return absent, nil
-}
-
-// enter moves the process into the network that the trials need, and prints the notes on the flags.
-func (f *trialFlags) enter(p bench.Plan, stderr io.Writer) error {
-	if err := aloneOnLoopback(p.Cells); err != nil {
-		return err
-	}
-	for _, n := range f.notes {
-		fmt.Fprintln(stderr, "rmqbench:", n)
-	}
-	return nil
 }
 
 func roundedSeconds(s float64) time.Duration {

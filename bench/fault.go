@@ -102,6 +102,14 @@ func (p *partRun) arm(ctx context.Context) (err error) {
 		timeout: cmp.Or(p.wl.Timeout, faultTimeout),
 		after:   p.wl.Duration - early,
 	}
+	if p.part == results.PartOpen && p.wl.outline().Uneven() {
+		// Messages set the moment, not the clock: in a pause there is nothing to lose.
+		due, err := p.timeOfShare(f.after.Seconds() / p.wl.Duration.Seconds())
+		if err != nil {
+			return err
+		}
+		f.after = max(due, probeEvery)
+	}
 	p.fault = f
 	for _, w := range p.everyWorker() {
 		w.times = &timeline{}
@@ -175,7 +183,8 @@ func (f *faultRun) awaitMoment(ctx context.Context) error {
 		}
 	}
 	// A group may elect for some time before it takes anything, and a fault without messages would prove nothing.
-	await(func() bool { return f.clock.now() >= f.win.t0.Load() && f.stored() > 0 })
+	// A load that begins with a pause must not have the sync in its burst.
+	await(func() bool { return f.clock.now() >= f.win.t0.Load() && (f.stored() > 0 || f.win.uneven) })
 	if f.wl.Warmup > 0 {
 		if err := f.syncDrive(); err != nil {
 			return err
@@ -184,6 +193,7 @@ func (f *faultRun) awaitMoment(ctx context.Context) error {
 
 	// Right after a slow sync there would be nothing to lose.
 	moment := max(f.win.t0.Load()+int64(f.after), f.clock.now()+int64(f.after/2))
+	await(func() bool { return f.stored() > 0 })
 	// A system whose load --max-bytes has ended would be idle at the fault.
 	w := f.workers[0]
 	await(func() bool { return f.clock.now() >= moment || w.maxBytes > 0 && w.pub.bytes.Load() > w.maxBytes/8*7 })

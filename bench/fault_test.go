@@ -2,6 +2,7 @@ package bench
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/traffic"
 	"rmq/message"
 	"rmq/results"
 )
@@ -24,6 +26,7 @@ const (
 // mortal is a target in memory that is its own process.
 type mortal struct {
 	fakeTarget
+	perS     float64       // of an open loop; 0: 1,000
 	loses    time.Duration // a fault takes the messages of so much time before it
 	gone     bool          // it does not come back
 	hole     bool          // its first queue offset cannot be read
@@ -112,12 +115,13 @@ func (m *mortal) read(_ context.Context, a *Auditor) error {
 	return nil
 }
 
-// strike measures a part with a fault, at 1,000 msg/s if it is open, and judges it.
+// strike measures a part with a fault, and judges it.
 func (m *mortal) strike(t *testing.T, kind string, part results.Part, change func(*Workload)) (r *results.Result) {
 	t.Helper()
 	m.inFlight = map[*Op][]byte{}
 	c := testCell().With(map[string]string{results.FactorFault: kind})
-	task := Task{Workload: Workload{Cell: c, Duration: time.Second, Workers: 2, Timeout: 10 * time.Second}, Part: part, RatePerS: 1000}
+	task := Task{Workload: Workload{Cell: c, Duration: time.Second, Workers: 2, Timeout: 10 * time.Second}, Part: part}
+	task.RatePerS = cmp.Or(m.perS, 1000)
 	if change != nil {
 		change(&task.Workload)
 	}
@@ -141,6 +145,24 @@ func TestFaultEndsTheLoad(t *testing.T) {
 		require.InEpsilon(t, 1000, r.Throughput.AckedPerS, 0.02)
 		require.InEpsilon(t, mortalLatency.Microseconds(), r.Latency.Response.Max, 0.02)
 		require.Equal(t, &results.Fault{Kind: kind, Acked: int64(len(m.bodies)), OutageS: new(mortalOutage.Seconds())}, r.Fault)
+	}
+}
+
+// Proves that a fault strikes in a burst, wherever the pauses are.
+func TestFaultAvoidsPauses(t *testing.T) {
+	straggler := append(evenRows(1000, time.Millisecond), traffic.Message{At: 4 * time.Second, SizeBytes: 50})
+	for _, rate := range []string{"1k:1s+0:3s", "0:3s+1k:1s", "1x"} {
+		m := &mortal{loses: 200 * time.Millisecond, perS: 250}
+		r := m.strike(t, results.FaultKill, results.PartOpen, func(w *Workload) {
+			if rate == "1x" {
+				w.Cell = replayCell(t, straggler, rate).With(w.Cell.Extra)
+				w.Workers = 1
+			}
+			w.Cell.Rate = rate
+			w.Duration = 4 * time.Second
+		})
+		require.Positive(t, m.hit, rate)
+		require.InDelta(t, 200, r.Fault.Lost, 3, rate)
 	}
 }
 

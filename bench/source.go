@@ -1,6 +1,9 @@
 package bench
 
 import (
+	"cmp"
+	"time"
+
 	"rmq/internal/factor"
 	"rmq/internal/lab/ledger"
 	"rmq/internal/shape"
@@ -38,15 +41,8 @@ func (p *partRun) openSources(w *worker, choose *chooser, seed uint64) (err erro
 		if perS > 0 {
 			base.pacer = NewPacer(c.Arrival, perS, int64(p.seed))
 		}
-		part := shape.Part{PerS: perS, Warmup: p.wl.Warmup, Duration: p.wl.Duration, Topics: c.Topics, Seed: seed}
-		s = base
-		for _, sh := range factor.Shapes(c.Level) {
-			if err == nil {
-				s, err = sh.Apply(s, part)
-			}
-		}
 		if err == nil {
-			p.sources = append(p.sources, s)
+			s, err = p.shaped(base, perS, seed)
 		}
 		return s
 	}
@@ -66,6 +62,32 @@ func (p *partRun) openSources(w *worker, choose *chooser, seed uint64) (err erro
 		w.producers = p.can.Lanes
 	}
 	return err
+}
+
+// shaped applies the shapes of the cell to a source. The result lasts until closeSources.
+func (p *partRun) shaped(s shape.Source, perS float64, seed uint64) (_ shape.Source, err error) {
+	part := shape.Part{PerS: perS, Warmup: p.wl.Warmup, Duration: p.wl.Duration, Topics: p.wl.Cell.Topics, Seed: seed}
+	for _, sh := range factor.Shapes(p.wl.Cell.Level) {
+		if s, err = sh.Apply(s, part); err != nil {
+			return nil, err
+		}
+	}
+	p.sources = append(p.sources, s)
+	return s, nil
+}
+
+// timeOfShare returns the time in the measured phase of an open loop at which that share of its messages is due.
+func (p *partRun) timeOfShare(share float64) (time.Duration, error) {
+	s, err := p.shaped(&plain{pacer: NewPacer("uniform", p.rate, 0), stride: 1}, p.rate, p.seed)
+	all := cmp.Or(float64(p.wl.outline().Messages), p.rate*p.wl.Duration.Seconds())
+	var m shape.Message
+	for left := share * all; left > 0 && err == nil; {
+		err = s.Next(&m)
+		if m.At >= p.wl.Warmup {
+			left--
+		}
+	}
+	return m.At - p.wl.Warmup, err
 }
 
 func (p *partRun) closeSources() {

@@ -204,10 +204,11 @@ func Compare(a, b *Run, opt CompareOptions) *Comparison {
 
 // shows reports whether the comparison of two cells has a row for a metric.
 func shows(m Metric, x, y *CellSummary, asked bool) bool {
+	simulated := x.Cell.Fault() == FaultPowerCut && y.Cell.Fault() == FaultPowerCut
 	switch {
 	case !m.Applies(x.Cell) || !m.Applies(y.Cell):
 		return false
-	case slices.Contains([]string{"tput", "p50", "p99", MetricNeighbourP50}, m.Name):
+	case !simulated && slices.Contains([]string{"tput", "p50", "p99", MetricNeighbourP50}, m.Name):
 		return x.Rate.N > 0 || y.Rate.N > 0 // the files of powercut and failover have only their trials
 	case slices.Contains(x.Cell.Metrics(), m.Name) && slices.Contains(y.Cell.Metrics(), m.Name):
 		return true
@@ -457,6 +458,9 @@ func compareCell(x, y *CellSummary, m Metric, d Decision, paired bool, opt Compa
 		warn("durability %s against %s: the ratio is a price, not a rank", x.Class, y.Class)
 	}
 
+	if x.Cell.Fault() == FaultPowerCut || y.Cell.Fault() == FaultPowerCut {
+		warn("a power cut runs on a simulated drive, whose speed says nothing about a disk")
+	}
 	if x.Claimed || y.Claimed {
 		warn("the durability class is claimed, not checked")
 	}

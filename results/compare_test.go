@@ -235,3 +235,18 @@ func TestWorkloadVersionsAreWarnedOf(t *testing.T) {
 	b.Manifest.WorkloadVersion = 99
 	require.Contains(t, strings.Join(results.Compare(a, b, results.CompareOptions{}).Warnings, " "), "and B 99: their loads differ")
 }
+
+// Proves that power cuts compare by loss and outage, and by the speed of their simulated drive only on request.
+func TestPowerCutsDoNotCompareSpeed(t *testing.T) {
+	cut := resultstest.Matrix([]string{"async"}, []int{1}, []int{64})[0].With(map[string]string{results.FactorFault: results.FaultPowerCut})
+	run := resultstest.Options{Cells: []results.Cell{cut}, Reps: 2}
+	var names []string
+	for _, c := range compare(t, run, run, results.CompareOptions{}).Cells {
+		names = append(names, c.Metric.Name)
+	}
+	require.Equal(t, []string{results.MetricOutage, results.MetricLost}, names)
+
+	tput, _ := results.MetricByName("tput")
+	asked := compare(t, run, run, results.CompareOptions{Metrics: []results.Metric{tput}}).Cells[0]
+	require.Contains(t, strings.Join(asked.Warnings, "; "), "simulated drive")
+}

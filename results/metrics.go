@@ -84,10 +84,11 @@ var metrics = slices.Concat([]Metric{
 // Metrics returns the names of the metrics in which the cell gets verdicts, the deciding one first. Beside full speed each
 // cell has its latency at a load of its own, which compares with no other.
 func (c Cell) Metrics() []string {
-	var ofFault []string
 	if c.Fault() == FaultPowerCut {
-		ofFault = []string{MetricLost, MetricOutage}
-	} else if c.Fault() != "" {
+		return []string{MetricLost, MetricOutage} // its speed is that of a simulated drive
+	}
+	var ofFault []string
+	if c.Fault() != "" {
 		ofFault = []string{MetricOutage, MetricLost}
 	}
 	switch {

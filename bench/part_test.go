@@ -160,6 +160,7 @@ func TestUnfinishedIsCensored(t *testing.T) {
 		require.InDelta(t, 1000, float64(r.Counts.Unfinished), 15)
 		require.InDelta(t, 11e6, r.Latency.Response.Max, 0.1e6)
 		require.EqualValues(t, 2000, r.Latency.Response.N)
+		require.Equal(t, r.Counts.Acked+int64(len(stuck)), r.Latency.Service.N, "an unsent message has no service time")
 	})
 }
 

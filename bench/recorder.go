@@ -241,6 +241,7 @@ func (r *recorder) add(o *Op, worker int) {
 		// The message is from the tail of a closed loop, or was due in warm-up and completed late.
 		return
 	}
+	r.put(r.svc, o.acked-o.sent)
 	r.sample(o, o.acked, measured, worker)
 }
 
@@ -261,17 +262,18 @@ func (r *recorder) censor(due, sent, now int64, seq int64, worker int) {
 		held:  true,
 	}
 	if sent == 0 {
-		o.sent = now
+		o.sent = now // it has only queued, and has no service time
+	} else {
+		r.put(r.svc, now-sent)
 	}
 	r.sample(&o, now, true, worker)
 }
 
-// sample records the latencies of a message that ended at now.
+// sample records the response and queueing times of a message that ended at now.
 func (r *recorder) sample(o *Op, now int64, measured bool, worker int) {
 	resp := now - o.due
 	r.cur.kept++
 	r.put(r.cur.resp, resp)
-	r.put(r.svc, now-o.sent)
 	if r.open {
 		r.put(r.que, o.sent-o.due)
 	}

@@ -78,6 +78,8 @@ func (w *Workload) validateShape(complain func(format string, args ...any)) {
 	case !o.Sized():
 	case c.Extra["path"] == PathLog || c.Extra[FactorPayload] != "":
 		complain("%s with --path=log or --payload: those repeat one body, leave them out", what)
+	case o.Recorded() && c.SearchesRate() && float64(o.Messages)/o.PerS < shortestReplay.Seconds():
+		complain("--replay of less than %v has no highest speed: trace a longer time, or add --speed=1", shortestReplay)
 	case o.Recorded() && w.Duration > longestReplay:
 		complain("--replay at --speed=%s takes more than a year: check the times of the trace, or raise --speed", c.Level("speed"))
 	}

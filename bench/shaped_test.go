@@ -170,3 +170,12 @@ func TestHighestSpeed(t *testing.T) {
 		})
 	}
 }
+
+// Proves that a trace of one moment gets no search: every speed would send it alike, and noise would decide.
+func TestOneMomentHasNoHighestSpeed(t *testing.T) {
+	p := testPlan(t, nil)
+	w := p.workload(replayCell(t, evenRows(50, 0), "").With(map[string]string{results.FactorObjective: "p99:10ms"}))
+	require.ErrorContains(t, w.Validate(), "add --speed=1")
+	w.Cell.Rate = "1x"
+	require.NoError(t, w.Validate())
+}

@@ -48,6 +48,8 @@ func (p *Plan) needBytes() (need int64, fix string) {
 			fix = "lower --backlog"
 		case Steady(c):
 			fix = "lower --retain"
+		case w.outline().Recorded():
+			fix = "replay fewer messages, topics or queues"
 		case w.loadBytes() > 0:
 			fix = "shorten --duration"
 		default:

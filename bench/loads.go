@@ -136,6 +136,8 @@ func (w *Workload) validatePops(complain func(format string, args ...any)) {
 		complain("%s with --repl=%s: use --repl=none, or name a running cluster with --target", flag, c.Repl)
 	case Lite(c):
 		complain("%s with lite topics: use --topic-kind=ordinary", flag)
+	case c.Consumers > 0 && c.Topics != 1 && c.Extra[factor.Replay] != "":
+		complain("%s with a trace of %d topics: its consumers pop from one topic, leave --consumers out", flag, c.Topics)
 	case c.Consumers > 0 && c.Topics != 1:
 		complain("%s with --topics=%d: its consumers pop from one topic, use --topics=1", flag, c.Topics)
 	}

@@ -179,3 +179,18 @@ func TestOneMomentHasNoHighestSpeed(t *testing.T) {
 	w.Cell.Rate = "1x"
 	require.NoError(t, w.Validate())
 }
+
+// Proves that the fix for a replay names no flag that the trace decides.
+func TestAdviceForReplay(t *testing.T) {
+	p := testPlan(t, nil)
+	p.Probe = nil
+	p.Base.SegmentBytes = 1
+	p.Cells = []results.Cell{replayCell(t, evenRows(50, time.Second), "1x")}
+	_, fix := p.needBytes()
+	require.Contains(t, fix, "replay fewer")
+
+	w := p.workload(p.Cells[0])
+	w.Cell.Driver = "grpc"
+	w.Cell.Consumers = 1
+	require.ErrorContains(t, w.Validate(), "leave --consumers out")
+}

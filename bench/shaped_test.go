@@ -125,6 +125,7 @@ func TestBurstAtTheEnd(t *testing.T) {
 			c.Rate = "0:3s+1k:1s"
 			runs, text := runCell(t, &limited{each: each, tiresAfter: time.Hour}, c)
 			require.Equal(t, sustained, runs.Reps[0].Open.Grade != results.GradeNotSustained, text)
+			require.Contains(t, text, "a shorter burst appears lower")
 			require.Regexp(t, `Latency over time .* 2s 0 0 – 3s 1(\.00)? k `, text)
 		})
 	}
@@ -166,6 +167,7 @@ func TestHighestSpeed(t *testing.T) {
 			began := time.Now()
 			_, text := runCell(t, &limited{each: c.each, tiresAfter: time.Hour}, cell)
 			require.Regexp(t, c.want, text)
+			require.NotContains(t, text, "--window", "a replay does not use it")
 			require.Less(t, time.Since(began), 40*time.Second, "two whole tries at the lowest speed take so long")
 		})
 	}

@@ -10,7 +10,7 @@ import (
 )
 
 const objectiveLead = "Each round searches for the rate anew, and confirms it with a whole measurement. " +
-	"It can exceed full speed, which has only --producers × --window messages in flight."
+	"It can exceed full speed, which limits the messages in flight."
 
 // objective returns the latency that the cell searches its rate for, such as "p99:10ms"; "" without a search.
 func (v *cellView) objective() string {

@@ -16,9 +16,12 @@ const (
 	courseHeight = 130.0 // of each of its plots
 )
 
+const trafficLead = "In the typical round. A message counts when it is acknowledged. " +
+	"Rates are means of intervals of about a second or more, so a shorter burst appears lower."
+
 // trafficBlock shows how each cell has followed a rate that varies.
 func (r *Renderer) trafficBlock(f page.Form, detailed bool) *page.Block {
-	b := &page.Block{ID: "traffic", Title: "Latency over time", Lead: "In the typical round. A message counts when it is acknowledged."}
+	b := &page.Block{ID: "traffic", Title: "Latency over time", Lead: trafficLead}
 	peaks := &page.Table{}
 	var courses []page.Part
 	for v, s := range r.parts {

@@ -22,6 +22,9 @@ import (
 // File holds a [Run].
 const File = "outages.json"
 
+// idleRate is the load of a trial without --rate or --replay, in msg/s.
+const idleRate = "100"
+
 // Run has the trials of all systems.
 type Run struct {
 	Schema  int       `json:"schema"`
@@ -47,7 +50,7 @@ func (r *Run) CellOf(s System) results.Cell {
 	if s.Cell.Driver != "" {
 		return s.Cell
 	}
-	c := results.Cell{Driver: s.Driver, Repl: modes.Raft, Topics: 1, Queues: 1, Producers: 1, Window: 1, Rate: "100"}
+	c := results.Cell{Driver: s.Driver, Repl: modes.Raft, Topics: 1, Queues: 1, Producers: 1, Window: 1, Rate: idleRate}
 	fl := pflag.NewFlagSet("", pflag.ContinueOnError)
 	fl.ParseErrorsAllowlist.UnknownFlags = true
 	fl.StringVar(&c.Flush, "flush", "async", "")
@@ -102,11 +105,15 @@ func (r *Run) Headlined() report.Headlined {
 		}
 	}
 	var fastest []string
+	group := "a nearly idle group"
 	for _, s := range r.Ranked() {
+		if r.CellOf(s).Rate != idleRate {
+			group = "a group"
+		}
 		fastest = append(fastest, s.Target.Name+r.setting(s)+" after "+results.FormatUS(results.Median(s.NextUS)))
 	}
 	if len(fastest) > 0 {
-		h.Headline = "When the leader of a nearly idle group is killed, the first to acknowledge again is " +
+		h.Headline = "When the leader of " + group + " is killed, the first to acknowledge again is " +
 			strings.Join(fastest[:min(2, len(fastest))], ", then ") + "."
 	}
 	return h

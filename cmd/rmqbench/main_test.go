@@ -243,3 +243,9 @@ func parsed(t *testing.T, line string) *runFlags {
 	f.chooseDriver()
 	return f
 }
+
+// A script may pass an empty value, which leaves the choice to --quick.
+func TestEmptyValue(t *testing.T) {
+	var out strings.Builder
+	require.Zero(t, realMain([]string{"--quick", "--driver=null", "--duration=", "--dry-run"}, &out, &out), out.String())
+}

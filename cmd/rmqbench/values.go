@@ -28,7 +28,9 @@ func (v *value) Set(text string) error {
 func typed[T any](to *T, parse func(string) (T, error), byDefault string) *value {
 	*to, _ = parse(byDefault) // it is valid
 	return &value{byDefault, func(text string) (err error) {
-		*to, err = parse(text)
+		if *to, err = parse(text); err != nil && text == "" { // as from an unset variable in a script
+			*to, err = parse(byDefault)
+		}
 		return err
 	}}
 }

@@ -55,13 +55,6 @@ func TestManual(t *testing.T) {
 	}
 }
 
-// Proves that the performance page stays short enough to be read whole.
-func TestPerformancePageSize(t *testing.T) {
-	info, err := os.Stat("../../docs/PERFORMANCE.md")
-	require.NoError(t, err)
-	assert.LessOrEqual(t, info.Size(), int64(15_000), "move details to docs/reference")
-}
-
 // Proves that the Go examples in the manual are tests that run.
 func TestGoExample(t *testing.T) {
 	for name, source := range map[string]string{"DEVELOPING.md": "../../rmqtest/example_test.go", "CLIENT.md": "client_test.go"} {

@@ -19,7 +19,7 @@
 //
 // # Guarantees
 //
-// These hold with default options, for every kind of producer and consumer. docs/reference/limits.md has their limits.
+// These hold with default options, for every kind of producer and consumer. docs/CLIENT.md has their limits.
 //
 //  1. At least once. An offset is committed only for messages that the application has finished: its [Handler] has returned, or
 //     it has called Poll or Commit after [PullConsumer.Poll]. Every position is fixed and stored when Start, Subscribe or

@@ -693,6 +693,7 @@ func (p *partRun) books() *ledger.Books {
 	for _, w := range p.everyWorker() {
 		books.Sent = max(books.Sent, w.n*int64(w.workers))
 		books.Acked.Union(w.ackedSeqs)
+		books.Anonymous.Union(&w.anonymous)
 	}
 	return books
 }

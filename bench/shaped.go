@@ -57,10 +57,14 @@ func (w *Workload) at(perS float64) Workload {
 
 // leastSize returns the bytes to which a shorter body of a shaped load is padded.
 func (w *Workload) leastSize() int {
-	if w.Cell.Consumers > 0 {
+	switch c := w.Cell; {
+	case c.Consumers > 0:
 		return ledger.LeastTimedBytes
+	case c.Fault() != "", factor.IsLog(c.Driver), c.InProcess:
+		// These are killed under load. In a mere count, messages without a response could hide lost ones.
+		return ledger.LeastBytes
 	}
-	return ledger.LeastBytes
+	return 1 // brokers reject an empty body
 }
 
 // validateShape checks the sizes, and rejects the factors that would change a shape.
@@ -101,7 +105,9 @@ func (p *Plan) shapeNotes() (notes []string) {
 			note("--driver=%s can choose other queues than those of the trace", c.Driver)
 		}
 		if o := w.outline(); o.Sized() && o.MinSize < w.leastSize() {
-			note("bodies below %d bytes are padded to that size, which the audit needs", w.leastSize())
+			note("bodies below %d B are padded to that size", w.leastSize())
+		} else if o.Sized() && o.MinSize < ledger.LeastBytes {
+			note("bodies below %d B have no room for a number, so the audit only counts them", ledger.LeastBytes)
 		}
 	}
 	return notes

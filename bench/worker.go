@@ -77,7 +77,8 @@ type worker struct {
 
 	sized     *ledger.Sized // replaces payload where the source has sizes
 	leastSize int
-	producers int // number of connections, if the source selects one
+	anonymous ledger.Set // see ledger.Books
+	producers int        // number of connections, if the source selects one
 
 	topics  []string
 	payload *Payload
@@ -274,6 +275,9 @@ func (w *worker) fillSized(o *Op, m *shape.Message) {
 	}
 	w.msg.Body = w.sized.Body(max(m.SizeBytes, w.leastSize), o.seq, lane, w.clock.mono+o.due)
 	o.size = int64(len(w.msg.Body))
+	if o.size < ledger.LeastBytes {
+		w.anonymous.Add(o.seq)
+	}
 }
 
 // flush sends the vector. began is the time at which the worker started to build it.

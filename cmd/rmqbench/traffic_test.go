@@ -71,7 +71,7 @@ func TestTraceDecidesTheRun(t *testing.T) {
 
 	out, _ = run("--replay=t.csv") // a busy machine may not sustain it
 	require.Contains(t, out, "3 messages written and read back")
-	require.Contains(t, out, "below 8 bytes are padded")
+	require.Contains(t, out, "the audit only counts them")
 	html, err := os.ReadFile("out/report.html")
 	require.NoError(t, err)
 	require.Contains(t, string(html), "Latency over time")

@@ -58,7 +58,7 @@ func (r *QueueReader) BodyOf(offset, seq int64, b []byte) {
 }
 
 func (r *QueueReader) take(offset int64, b []byte, of int64) {
-	if seq, err := r.a.parse(b, of); err != nil {
+	if seq, err := r.a.parse(r.a.byQueue, b, of); err != nil {
 		r.a.byQueue.Damage(r.q.at(offset), err)
 	} else {
 		r.q.take(offset, seq, laneIn(b))
@@ -84,7 +84,7 @@ func (a *Auditor) ScanOf(pos, seq int64, b []byte) {
 
 func (a *Auditor) scan(pos int64, b []byte, of int64) {
 	where := func() string { return fmt.Sprintf("position %d", pos) }
-	if seq, err := a.parse(b, of); err != nil {
+	if seq, err := a.parse(a.byScan, b, of); err != nil {
 		a.byScan.Damage(where(), err)
 	} else {
 		a.byScan.Take(seq, where)
@@ -92,7 +92,10 @@ func (a *Auditor) scan(pos int64, b []byte, of int64) {
 }
 
 // parse checks a body and returns the number of its message: of, or with ownBody the number in the body.
-func (a *Auditor) parse(b []byte, of int64) (int64, error) {
+func (a *Auditor) parse(r *Reading, b []byte, of int64) (int64, error) {
+	if len(b) < LeastBytes {
+		return r.numberFor(b)
+	}
 	seq, err := ParsePayload(b, a.runID)
 	if of != ownBody {
 		return of, err
@@ -103,10 +106,14 @@ func (a *Auditor) parse(b []byte, of int64) (int64, error) {
 // NoScan records that the log cannot be scanned, and why. The queues then decide alone.
 func (a *Auditor) NoScan(why string) { a.noScan = why }
 
-// ScanEnded records that a scan of the log stopped at pos, before its end.
+// ScanEnded records that a scan of the log stopped at pos, before its end, which is 0 if it is not known.
 func (a *Auditor) ScanEnded(pos, end int64, err error) {
 	a.cut = true
-	a.byScan.Damage(fmt.Sprintf("scan stopped at %d of %d", pos, end), err)
+	where := fmt.Sprintf("scan stopped at %d", pos)
+	if end > 0 {
+		where += fmt.Sprintf(" of %d", end)
+	}
+	a.byScan.Damage(where, err)
 }
 
 // NotInQueues yields the acknowledged messages that no queue had.

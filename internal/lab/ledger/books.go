@@ -58,6 +58,8 @@ type Books struct {
 	Sent    int64 // no number reaches this
 	Acked   Set
 	Refused Set // answered as not stored
+	// Anonymous has the messages whose bodies are too short for a number.
+	Anonymous Set
 	// Lane is the lane of a message, a small number. Within a queue, messages of one lane keep their order.
 	// nil: the bodies name their lanes.
 	Lane func(n int64) int
@@ -78,6 +80,8 @@ type Reading struct {
 	once  []atomic.Uint64 // a bit for each message that was found
 	twice []atomic.Uint64 // a bit for each message that was found again
 	notes *notes
+
+	anonymous anonymousCount
 }
 
 // notes keeps the first complaint.
@@ -233,7 +237,7 @@ func (q *Queue) take(offset, n int64, lane int) {
 	if b.Lane != nil {
 		lane = b.Lane(n)
 	}
-	if lane == NoLane {
+	if lane == NoLane || b.Anonymous.Has(n) {
 		return
 	}
 	for lane >= len(q.last) {

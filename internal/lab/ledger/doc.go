@@ -6,7 +6,7 @@
 // it finds to a [Reading], which judges it.
 //
 //	payload.go  bodies that identify their message
-//	sized.go    such bodies of any size
+//	sized.go    such bodies of any size; anonymous.go counts those that are too short for a number
 //	books.go    the senders' record, and the findings of one reading of a store
 //	audit.go    the judge of a benchmark, which reads queues and the log
 //	tally.go    the judge of a load that outlasts retention

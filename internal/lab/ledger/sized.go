@@ -47,10 +47,14 @@ func SizedFrom(of ring.Bodies) *Sized {
 	return &Sized{runID: of.RunID, entropy: float64(of.Random) / float64(of.Size), pad: of.Pad, buf: make([]byte, of.Size)}
 }
 
-// Body returns the body of message seq, of LeastBytes or more, which is valid until the next call. If it has room, it
+// Body returns the body of message seq, which is valid until the next call. If it has room, it
 // names a lane below 16,384, so that the audit of order needs no record of each message.
 func (s *Sized) Body(size int, seq int64, lane int, dueMono int64) []byte {
 	b := s.buf[:size]
+	if size < LeastBytes {
+		copy(b, anonymousBody)
+		return b
+	}
 	pad := s.pad[pieceOf(seq, pieces)*padStep:]
 	if size < HeaderBytes {
 		copy(b, pad)

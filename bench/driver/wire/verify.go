@@ -225,13 +225,9 @@ func StoreOptions(n *Node, segmentBytes int64) engine.Options {
 // scan reads the log of a broker that has stopped. It opens no engine, whose recovery and retention would write to the store.
 func (s *session) scan(ctx context.Context, a *bench.Auditor, n *Node) error {
 	o := StoreOptions(n, 0)
-	st, err := storetool.Open(storetool.Options{Dir: o.Dir, Framing: o.Framing})
-	if err != nil {
-		return fmt.Errorf("open the log: %w", err)
-	}
-
-	at, end := st.Span()
-	err = st.Records(ctx, func(r *message.Record) error {
+	store := storetool.Options{Dir: o.Dir, Framing: o.Framing}
+	var at int64
+	skipped, err := storetool.Scan(ctx, store, time.Time{}, time.Time{}, func(r *message.Record) error {
 		// The broker's own table records are no messages of the load.
 		if string(r.Topic) != message.TopicTables {
 			a.Scan(r.PhysicalOffset, r.Body)
@@ -239,11 +235,11 @@ func (s *session) scan(ctx context.Context, a *bench.Auditor, n *Node) error {
 		at = r.PhysicalOffset + int64(r.Size)
 		return nil
 	})
-	if skipped := st.SkippedBytes(); err == nil && skipped > 0 {
+	if err == nil && skipped > 0 {
 		err = fmt.Errorf("%d bytes are corrupt or missing", skipped)
 	}
 	if ctx.Err() == nil && err != nil {
-		a.ScanEnded(at, end, err)
+		a.ScanEnded(at, 0, err)
 	}
 	return context.Cause(ctx)
 }

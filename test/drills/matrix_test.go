@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -212,11 +211,7 @@ func playCell(t *testing.T, spec *fault.Spec, mode, dir string, n int, short boo
 // environment is where the runs of this process are made.
 var environment = sync.OnceValue(func() fault.Environment {
 	e := probe.CollectEnv(context.Background(), os.TempDir())
-	commit, err := exec.Command("git", "rev-parse", "--short", "HEAD").Output() // a test knows no commit of its own
-	if err != nil {
-		commit = []byte("unknown")
-	}
-	return fault.Environment{Commit: strings.TrimSpace(string(commit)), Go: e.Toolchain.Go, Kernel: e.Host.Kernel, CPUs: e.Host.CPUs, FileSystem: e.Disk.FSType}
+	return fault.Environment{Commit: fault.Build(context.Background()), Go: e.Toolchain.Go, Kernel: e.Host.Kernel, CPUs: e.Host.CPUs, FileSystem: e.Disk.FSType}
 })
 
 // up starts a cluster of the mode and puts it under load.

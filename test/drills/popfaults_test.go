@@ -216,6 +216,7 @@ func report(t testing.TB, r *fault.PopRun) {
 	t.Helper()
 	t.Logf("%+v", *r)
 	if dir := os.Getenv("RMQ_RESULTS"); dir != "" {
+		r.Build = environment().Commit
 		reporting.Lock()
 		defer reporting.Unlock()
 		require.NoError(t, fault.SavePop(dir, r))

@@ -43,7 +43,7 @@ func TestExplore(t *testing.T) {
 	}
 	long, _ := time.ParseDuration(os.Getenv("RMQ_EXPLORE"))
 	const most = 10 // failures
-	x := &fault.Exploration{Rows: len(a.rows)}
+	x := &fault.Exploration{Builds: []string{fault.Build(t.Context())}, Rows: len(a.rows)}
 	for began := time.Now(); len(x.Red) < most && (time.Since(began) < long || x.Stories < len(a.rows)); x.Seconds = time.Since(began).Seconds() {
 		row := x.Stories % len(a.rows)
 		s := story{set: a.rows[row], seed: rng.Uint64()}

@@ -11,6 +11,8 @@ import (
 
 // Exploration is the result of one process of the explorer.
 type Exploration struct {
+	Builds []string `json:"builds"` // one for each process
+
 	Seconds float64 `json:"seconds"`
 	Hours   float64 `json:"hours"` // of its worlds
 	Stories int     `json:"stories"`
@@ -52,6 +54,7 @@ func loadExploration(dir string) (*Exploration, error) {
 		if err := json.Unmarshal(text, &x); err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
+		sum.Builds = append(sum.Builds, x.Builds...)
 		sum.Seconds += x.Seconds
 		sum.Hours += x.Hours
 		sum.Stories += x.Stories

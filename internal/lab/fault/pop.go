@@ -16,6 +16,7 @@ import (
 // PopRun records the effect of one fault on a group of consumers that use gRPC.
 type PopRun struct {
 	Fault   string `json:"fault"`
+	Build   string `json:"build"`
 	Strikes int    `json:"strikes"`
 	Sent    int    `json:"sent"` // messages that the broker acknowledged to their producer
 

@@ -97,15 +97,6 @@ func worse(a, b Bound) Bound {
 	}
 }
 
-// Environment describes the build and the machine of runs.
-type Environment struct {
-	Commit     string `json:"commit"`
-	Go         string `json:"go"`
-	Kernel     string `json:"kernel"`
-	CPUs       int    `json:"cpus"`
-	FileSystem string `json:"file_system"`
-}
-
 // Result is one cell of the matrix.
 type Result struct {
 	Cell string      `json:"cell"`
@@ -173,13 +164,13 @@ func (s *Results) Of(cell, mode string) *Result {
 	return s.All[i]
 }
 
-// For returns the result of a cell, to which runs made in env are to be added.
+// For returns the result of a cell, to which runs made in env are to be added. Runs of another build or machine
+// do not count: they would pass for evidence of this one.
 func (s *Results) For(cell, mode string, env Environment) *Result {
 	r := s.Of(cell, mode)
-	if r == nil {
-		r = &Result{Cell: cell, Mode: mode}
+	if r == nil || r.Env != env {
+		r = &Result{Cell: cell, Mode: mode, Env: env}
 	}
-	r.Env = env
 	return r
 }
 

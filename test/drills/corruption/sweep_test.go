@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -207,11 +206,9 @@ func (s *sweep) report() {
 	s.Log(sum)
 
 	if dir := os.Getenv("RMQ_RESULTS"); dir != "" && whole {
-		commit, err := exec.Command("git", "rev-parse", "--short", "HEAD").Output()
-		require.NoError(s, err)
 		e := probe.CollectEnv(s.Context(), os.TempDir())
 		sum.Env = fault.Environment{
-			Commit:     strings.TrimSpace(string(commit)),
+			Commit:     fault.Build(s.Context()),
 			Go:         e.Toolchain.Go,
 			Kernel:     e.Host.Kernel,
 			CPUs:       e.Host.CPUs,

@@ -32,6 +32,7 @@ func render(s *fault.Results) (string, error) {
 		"soaks":     soaks,
 		"outcomes":  outcomes,
 		"pops":      pops,
+		"builds":    builds,
 		"counts":    counts,
 	})
 	var b strings.Builder
@@ -58,6 +59,15 @@ func open(s *fault.Results) (n int) {
 	return n
 }
 
+// builds returns the line that names the builds behind a table.
+func builds(all []string) string {
+	all = slices.Compact(slices.Sorted(slices.Values(all)))
+	if len(all) == 0 || all[0] == "" {
+		return "Build: not recorded for all runs."
+	}
+	return "Build: " + strings.Join(all, "; ") + "."
+}
+
 // recoverySection is the generated section of docs/reference/costs.md that takes the text of [renderRecovery].
 const recoverySection = "recovery"
 
@@ -65,11 +75,13 @@ const recoverySection = "recovery"
 // producers' wait for a killed leader, which rmqbench failover measures under a realistic load.
 func renderRecovery(s *fault.Results) string {
 	t := page.Rows{{"fault", "until the next ack of", "ms: median, maximum", "faults"}}
+	var from []string
 	for _, id := range []string{"F04", "F05", "F41"} {
 		var times []float64
 		for _, mode := range []string{"rA", "rS"} {
 			if r := s.Of(id, mode); r != nil {
 				times = append(times, r.Sum.RTO...)
+				from = append(from, r.Env.Commit)
 			}
 		}
 		t.Add(fault.Row(id).Fault, "a producer", medianMax(times), len(times))
@@ -77,9 +89,10 @@ func renderRecovery(s *fault.Results) string {
 	for i := range s.Pop {
 		if r := &s.Pop[i]; strings.Contains(r.Fault, "raft group") {
 			t.Add(r.Fault, "a gRPC consumer", medianMax(r.Waits), len(r.Waits))
+			from = append(from, r.Build)
 		}
 	}
-	return t.String()
+	return t.String() + "\n\n" + builds(from)
 }
 
 // matrix has a row for each fault and a column for each mode.
@@ -122,13 +135,17 @@ func square(p fault.Promise, r *fault.Result) string {
 	return text
 }
 
-// total returns the sums of all cells, and the environments of their runs.
+// total returns the sums of the matrix, and the environments of its runs.
 func total(cells []*fault.Result) string {
 	var sum fault.Run
 	var runs, red int
 	lost := int64(0)
-	var envs []string
+	var envs, from []string
 	for _, r := range cells {
+		if r.Cell == fault.Soak {
+			continue
+		}
+		from = append(from, r.Env.Commit)
 		runs += r.Runs
 		sum.Add(&r.Sum)
 		row := fault.Row(r.Cell)
@@ -146,8 +163,8 @@ func total(cells []*fault.Result) string {
 
 	slices.Sort(envs)
 	return fmt.Sprintf("%d runs, %d faults, %s acknowledged messages, %d lost where none may be, %d failed; "+
-		"%d logs of replicas compared.\nMeasured with %s.",
-		runs, sum.Strikes, fault.Thousands(sum.Acked), lost, red, sum.Replicas, strings.Join(envs, "; "))
+		"%d logs of replicas compared.\nMeasured with %s.\n%s",
+		runs, sum.Strikes, fault.Thousands(sum.Acked), lost, red, sum.Replicas, strings.Join(envs, "; "), builds(from))
 }
 
 // failures lists the runs that broke a guarantee, each with the key that repeats it.
@@ -182,6 +199,7 @@ func notes(cells []*fault.Result) map[string][]string {
 func soaks(s *fault.Results) string {
 	t := page.Rows{{"mode", "clusters", "minutes", "faults", "acked", "lost", "lost within what the mode allows", "logs compared"}}
 	var all fault.Run
+	var from []string
 	clusters := 0
 	for _, mode := range fault.Modes {
 		r := s.Of(fault.Soak, mode)
@@ -196,12 +214,13 @@ func soaks(s *fault.Results) string {
 		t.Add(mode, r.Runs, minutes(x.Seconds), struck, fault.Thousands(x.Acked), x.Lost, fault.Thousands(x.Allowed), x.Replicas)
 		clusters += r.Runs
 		all.Add(x)
+		from = append(from, r.Env.Commit)
 	}
 	if clusters == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%d clusters, %s minutes, %s messages acknowledged, %d lost where none may be.\n\n%s\n\n%s",
-		clusters, minutes(all.Seconds), fault.Thousands(all.Acked), all.Lost, t, counts("fault", "times", all.Faults))
+	return fmt.Sprintf("%d clusters, %s minutes, %s messages acknowledged, %d lost where none may be.\n%s\n\n%s\n\n%s",
+		clusters, minutes(all.Seconds), fault.Thousands(all.Acked), all.Lost, builds(from), t, counts("fault", "times", all.Faults))
 }
 
 // outcomes has a row for each group of runs of the corruption sweep.
@@ -215,7 +234,8 @@ func outcomes(head string, groups map[string]fault.Counts) page.Rows {
 }
 
 // pops has a row for each fault under gRPC consumers.
-func pops(all []fault.PopRun) page.Rows {
+func pops(all []fault.PopRun) string {
+	var from []string
 	t := page.Rows{{"fault", "times", "messages", "lost", "back", "early", "doubles", "unanswered"}}
 	for _, r := range all {
 		name := r.Fault
@@ -223,8 +243,9 @@ func pops(all []fault.PopRun) page.Rows {
 			name = "**RED** " + name
 		}
 		t.Add(name, r.Strikes, fault.Thousands(r.Sent), r.Lost, r.Back, r.Early, r.Doubles, r.Unanswered)
+		from = append(from, r.Build)
 	}
-	return t
+	return builds(from) + "\n\n" + t.String()
 }
 
 // counts has a row for each key.

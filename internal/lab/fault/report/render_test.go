@@ -43,7 +43,7 @@ func TestRender(t *testing.T) {
 		}
 		require.NoError(t, s.Save(r))
 	}
-	save(&fault.Result{Cell: fault.Soak, Mode: "aA"}, fault.Run{Seconds: 60, Acked: 1000, Allowed: 7, Replicas: 2, Faults: map[string]int{"full disk": 2}},
+	save(&fault.Result{Cell: fault.Soak, Mode: "aA", Env: fault.Environment{Commit: "abc"}}, fault.Run{Seconds: 60, Acked: 1000, Allowed: 7, Replicas: 2, Faults: map[string]int{"full disk": 2}},
 		fault.Run{Seconds: 90, Acked: 500, Faults: map[string]int{"full disk": 1, "wiped member": 1}})
 	save(&fault.Result{Cell: "F01", Mode: "nA"}, fault.Run{Acked: 99})
 	save(&fault.Result{Cell: "F01", Mode: "nA"}, fault.Run{Key: 7, Acked: 1234567, RTO: []float64{3, 1, 2}, Strikes: 2}, fault.Run{Key: 8, Acked: 1, Notes: []string{"a note"}})
@@ -59,8 +59,8 @@ func TestRender(t *testing.T) {
 	require.NoError(t, err)
 	for _, want := range []string{
 		"| 0: 1,234,568 (0) n=2 | **RED** 0: 5 (1) n=1 | 0: not run |", "- **RED** F01 nS: key 9: 1 acknowledged message is lost", "- F01: a note",
-		"Open failures: 2.", "- **RED** a story", "failures: 1 open, 3 fixed", "| W: 9 (3) n=1 |", "6 runs, 2 faults, 1,236,082 acknowledged messages, 1 lost where none may be, 1 failed",
-		"| aA | 2 | 2 | 4 | 1,500 | 0 | 7 | 2 |", "| full disk | 3 |",
+		"Open failures: 2.", "- **RED** a story", "failures: 1 open, 3 fixed", "| W: 9 (3) n=1 |", "4 runs, 2 faults, 1,234,582 acknowledged messages, 1 lost where none may be, 1 failed",
+		"| aA | 2 | 2 | 4 | 1,500 | 0 | 7 | 2 |", "| full disk | 3 |", "Build: abc.\n\n| mode", "Build: not recorded for all runs.\n\nA cell",
 	} {
 		require.Contains(t, text, want)
 	}

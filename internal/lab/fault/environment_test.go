@@ -1,0 +1,40 @@
+package fault
+
+import (
+	"os"
+	"os/exec"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// A suite resumes after a commit of its results, and starts again after a change of the source.
+func TestRunsBelongToOneBuild(t *testing.T) {
+	t.Chdir(t.TempDir())
+	commit := func(file string) {
+		require.NoError(t, os.WriteFile(file, nil, 0o600))
+		script := "git init && git add . && git -c user.name=test -c user.email=test@localhost -c commit.gpgsign=false commit -m test"
+		out, err := exec.CommandContext(t.Context(), "sh", "-c", script).CombinedOutput()
+		require.NoError(t, err, "%s", out)
+	}
+	addRun := func() int {
+		all, err := Load(".")
+		require.NoError(t, err)
+		r := all.For("F01", "nA", Environment{Commit: Build(t.Context())})
+		r.Add(&Run{})
+		require.NoError(t, all.Save(r))
+		return r.Runs
+	}
+	if _, err := exec.LookPath("git"); err != nil {
+		t.Skip(err)
+	}
+
+	commit("a.go")
+	require.Equal(t, 1, addRun())
+	commit("notes.md")
+	require.Equal(t, 2, addRun())
+	commit("b.go")
+	require.Equal(t, 1, addRun())
+	require.NoError(t, os.Remove("b.go"))
+	require.Equal(t, 1, addRun())
+}

@@ -17,7 +17,7 @@ import (
 	"rmq/replication"
 )
 
-// These tests start a node twice, or with other settings, while it still has to keep a promise of before: see "Promises that a
+// These tests start a node twice, or with other settings, while it still has to keep a promise of before: see "Obligations that a
 // restart must not erase" in replication/DESIGN.md.
 
 // unsynced is for nodes whose logs stay in the page cache.

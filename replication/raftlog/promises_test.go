@@ -21,7 +21,7 @@ import (
 	"rmq/replication/raftlog/internal/storage"
 )
 
-// These tests start a member twice, or end it in the middle, while it still has to keep a promise of before: see "Promises that a
+// These tests start a member twice, or end it in the middle, while it still has to keep a promise of before: see "Obligations that a
 // restart must not erase" in replication/DESIGN.md.
 
 // unsynced is for groups whose logs stay in the page cache until a test asks for a sync.

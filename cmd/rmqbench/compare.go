@@ -34,8 +34,8 @@ func newCompareCmd(stdout, stderr io.Writer) *cobra.Command {
 With --fail-if-slower=5% it exits 1 when B is shown to be slower by more than that, 0 when it is shown not to be,
 and 3 without a verdict, as after one round.
 
-With --by=FACTOR=LEVEL it compares within one run: B is what has that level, A is the rest, or what has the second
-level of two: --by=repl=raft,sync. B is then ranked also where it guarantees more durability than A.`,
+With --by=FACTOR=LEVEL it compares within one run: B is the cells with that level, and A the others.
+--by=repl=raft,sync names both B and A. B is then ranked even where it guarantees more durability than A.`,
 		Args: args(cobra.RangeArgs(1, 2), "two directories of runs, or one with --by"),
 		RunE: func(_ *cobra.Command, named []string) (err error) {
 			var tmp scratch
@@ -114,15 +114,16 @@ level of two: --by=repl=raft,sync. B is then ranked also where it guarantees mor
 		},
 	}
 
-	cmd.Flags().StringVar(&metrics, "metric", "", "metrics that decide the exit code: "+metricNames()+" (default outage, objective, tput or p99)")
-	cmd.Flags().Var(typed(&opt.Band, orWord(parseShare, "", 0), "5%"), "band",
-		"two sides are tied if the interval of their ratio is within this share")
+	cmd.Flags().SortFlags = false
 	cmd.Flags().Var(failIfSlower, "fail-if-slower",
-		"exit 1 when B is slower by more than this share, 3 without a verdict")
-	cmd.Flags().StringVar(&format, "format", "text", "text, md or json")
-	cmd.Flags().StringVar(&html, "html", "", "also write one self-contained page to this file")
+		"exit 1 when B is slower by more than this `share`, 3 without a verdict")
 	cmd.Flags().StringVar(&by, "by", "",
 		"compare within one run: `FACTOR=LEVEL` with the other levels, FACTOR=B,A, or a FACTOR of two levels")
+	cmd.Flags().StringVar(&html, "html", "", "also write a self-contained HTML report to this `file`")
+	cmd.Flags().StringVar(&format, "format", "text", "output `format`: text, md, json")
+	cmd.Flags().Var(typed(&opt.Band, orWord(parseShare, "", 0), "5%"), "band",
+		"two sides are tied if the interval of their ratio is within this `share`")
+	cmd.Flags().StringVar(&metrics, "metric", "", "`metrics` that decide the exit code: "+metricNames()+" (default outage, objective, tput or p99)")
 	strictFlag(cmd.Flags(), &strict, "leave out measurements that failed a check")
 	return cmd
 }

@@ -21,9 +21,9 @@ func newDurabilityCmd(stdout, stderr io.Writer) *cobra.Command {
 	var f runFlags
 	cmd := &cobra.Command{
 		Use:   "durability [flags of run]",
-		Short: "Chart the speed of each mode beside its loss and outage",
+		Short: "Chart throughput against message loss and outage for each mode",
 		Long: "Measure throughput and p99 of each flush and replication mode, " +
-			"and the messages that a power cut and a killed leader lose, and how long sends stop.\n\n" +
+			"with its message loss and outage after a power cut and after a leader is killed.\n\n" +
 			"This is run with --flush=async,sync --repl=none,async,sync,raft --fault=none,kill,powercut --reps=2 --duration=2s, " +
 			"and takes all its flags: see 'rmqbench run --help'. " +
 			"The chart is in report.html and " + durabilityChart + ". Power cuts need root and /dev/fuse, and are left out otherwise.",

@@ -22,14 +22,16 @@ func newExportCmd(stdout, stderr io.Writer) *cobra.Command {
 		Short: "Export a run as CSV, for benchstat, or for other tools",
 		Long: `Export a run as CSV, for benchstat, or for other tools.
 
-  csv                    spreadsheets: a line for each measurement, with every metric
+  csv                    spreadsheets: a line for each measurement
   series                 spreadsheets: a line for each second
   benchstat              golang.org/x/perf/cmd/benchstat
-  omb                    result files and charts of the OpenMessaging Benchmark
-  hgrm                   HdrHistogram's plotter: latency by percentile, in milliseconds
+  omb                    results and charts of the OpenMessaging Benchmark
+  hgrm                   HdrHistogram's plotter: latency by percentile, in ms
   bencher                Bencher (--adapter=json)
-  github-action          github-action-benchmark, tool customBiggerIsBetter: rates
-  github-action-latency  github-action-benchmark, tool customSmallerIsBetter: latencies, outage, loss`,
+  github-action          github-action-benchmark (customBiggerIsBetter):
+                         throughput
+  github-action-latency  github-action-benchmark (customSmallerIsBetter):
+                         latencies, outage, loss`,
 		Example: `  rmqbench export results/mine --format=csv > mine.csv
   rmqbench export results/peers --format=omb --out peers`,
 		Args: args(cobra.ExactArgs(1), "the directory of one run"),
@@ -66,9 +68,9 @@ func newExportCmd(stdout, stderr io.Writer) *cobra.Command {
 		},
 	}
 
-	cmd.Flags().StringVar(&format, "format", "csv", "one of "+strings.Join(report.ExportFormats(), ", "))
+	cmd.Flags().StringVar(&format, "format", "csv", "output `format`: "+strings.Join(report.ExportFormats(), ", "))
 	cmd.Flags().StringVar(&out, "out", "",
-		"write to this file; with omb and hgrm a folder, which gets a file for each setting")
+		"`file` to write; with omb and hgrm a directory, which gets a file for each cell")
 	return cmd
 }
 

@@ -99,23 +99,23 @@ With --driver it is rmqbench run --fault=kill on any system: each trial kills th
 	endGroup(fl, factor.Producers)
 
 	fl.StringVar(&f.events, "events", "",
-		"`faults` to inject: "+strings.Join(results.FailoverEvents(), ", ")+" (default all but the last three, those of a sick leader)")
-	fl.IntVar(&f.trials, "trials", 100, "trials of kill")
-	fl.IntVar(&o.Others, "other-trials", -1, "trials of every other event (default 30, or --trials if that is fewer)")
+		"`faults` to inject: "+strings.Join(results.FailoverEvents(), ", ")+" (default all but the last three, which degrade the leader)")
+	fl.IntVar(&f.trials, "trials", 100, "`number` of trials of kill")
+	fl.IntVar(&o.Others, "other-trials", -1, "`number` of trials of every other event (default 30, or --trials if that is fewer)")
 	fl.Var(typed(&o.Log, orWord(factor.Size, "", 0), "2GiB"), "log", "`size` of the log before the first trial")
 	fl.Var(typed(&o.MaxLog, orWord(factor.Size, "", 0), ""), "max-log",
 		"`size` of log at which a cluster is audited and replaced (default 8GiB, or four times --log)")
 	fl.Var(typed(&o.After, eventTime, "3s"), "after", "minimum `time` of load after an event")
 	fl.Var(typed(&o.Freeze, eventTime, "5s"), "freeze", "`duration` of a freeze")
-	fl.Var(typed(&o.Sick, eventTime, failover.DefaultSick.String()), "sick", "`duration` of the faults of a sick leader")
+	fl.Var(typed(&o.Sick, eventTime, failover.DefaultSick.String()), "sick", "`duration` of the faults that degrade the leader")
 	fl.Var(typed(&o.Delay, eventTime, "50ms"), "delay", "one-way `delay` of a slow replica")
 	fl.StringVar(&o.FaultsDir, "faults-dir", "",
-		"`directory` of builds with fault injection, for partition, slow and a sick leader (default faults beside this program)")
+		"`directory` of builds with fault injection, for partition, slow and a degraded leader (default faults beside this program)")
 	endGroup(fl, groupMethod)
 
 	fl.StringVar(&f.page, "page", "",
 		"Markdown `file` whose generated section \"failover-loaded\" gets the result; with --driver its section \"failover\", "+
-			"and with only the events of a sick leader \"failover-sick\"")
+			"and with only the events of a degraded leader \"failover-sick\"")
 	fl.StringVar(&f.overview, "overview", "", overviewUsage)
 	endGroup(fl, groupOutput)
 	return cmd

@@ -4,26 +4,26 @@ import (
 	"io"
 	"strings"
 	"testing"
-	"unicode/utf8"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"rmq/cmd/internal/helptest"
+	"rmq/results/report"
 )
 
-// Proves that no line of any help is wider than the terminal. Examples stay whole, so that they can be copied.
-func TestHelpFits(t *testing.T) {
+// Proves that the help of every command has the common style and fits the terminal, and that its examples parse.
+func TestHelp(t *testing.T) {
 	t.Setenv("COLUMNS", "80")
-	commands := newRootCmd(io.Discard, io.Discard).Commands()
-	for _, cmd := range commands {
-		commands = append(commands, cmd.Commands()...)
-	}
-	for _, cmd := range commands {
-		path := strings.Fields(cmd.CommandPath())[1:]
-		var help strings.Builder
-		require.Equal(t, exitOK, realMain(append(path, "--help"), &help, io.Discard))
-		require.Contains(t, help.String(), "Flags:")
-		for line := range strings.SplitSeq(strings.Replace(help.String(), cmd.Example, "", 1), "\n") {
-			assert.LessOrEqual(t, utf8.RuneCountInString(line), 80, "%s: %s", cmd.Name(), line)
-		}
+	helptest.Commands(t, newRootCmd(io.Discard, io.Discard), 80, func(t *testing.T, args []string) {
+		helptest.Parse(t, newRootCmd(io.Discard, io.Discard), withDefaultVerb(args))
+	})
+}
+
+// Proves that wrapping leaves the table of formats a table, and that it has every format.
+func TestHelpListsFormats(t *testing.T) {
+	var help strings.Builder
+	require.Equal(t, exitOK, realMain([]string{"export", "--help"}, &help, io.Discard))
+	for _, format := range report.ExportFormats() {
+		require.Contains(t, help.String(), "\n  "+format+"  ")
 	}
 }

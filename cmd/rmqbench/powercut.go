@@ -68,7 +68,7 @@ A system that breaks its guarantee gets three trials. Needs root and /dev/fuse.`
 	f.redefine("duration", "40s", "`time` of load from a sync of everything to the cut; the kernel writes back within about 30s")
 
 	fl := cmd.Flags()
-	fl.IntVar(&f.trials, "trials", 1, "power cuts for each setting")
+	fl.IntVar(&f.trials, "trials", 1, "`number` of power cuts for each cell")
 	endGroup(fl, groupMethod)
 	fl.BoolVar(&f.add, "add", false, "keep the power cuts in --out, and replace only the rows that are measured now")
 	fl.BoolVar(&f.missing, "resume", false, "keep the power cuts in --out, if any, and measure only the missing rows")

@@ -24,7 +24,9 @@ func newProbeCmd(stdout, stderr io.Writer) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "probe",
 		Short: "Measure the limits of this machine's disk, memory and network",
-		Args:  args(cobra.NoArgs, "no arguments, only flags"),
+		Example: `  rmqbench probe
+  rmqbench probe --dir=/mnt/nvme --all`,
+		Args: args(cobra.NoArgs, "no arguments, only flags"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := localPath("dir", dir); err != nil {
 				return err
@@ -64,10 +66,11 @@ func newProbeCmd(stdout, stderr io.Writer) *cobra.Command {
 		},
 	}
 
-	cmd.Flags().StringVar(&dir, "dir", ".", "a directory on the disk to probe")
-	cmd.Flags().Var(typed(&budget, atLeast(1, "measures nothing: use 25s"), "25s"), "budget", "time for all of it")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "as JSON")
-	cmd.Flags().BoolVar(&all, "all", false, "every limit that was measured")
+	cmd.Flags().SortFlags = false
+	cmd.Flags().StringVar(&dir, "dir", ".", "`directory` on the disk to measure")
+	cmd.Flags().Var(typed(&budget, atLeast(1, "measures nothing: use 25s"), "25s"), "budget", "`time` for all measurements")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.Flags().BoolVar(&all, "all", false, "print every limit that was measured")
 	return cmd
 }
 

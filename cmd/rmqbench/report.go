@@ -28,7 +28,10 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "report DIR",
 		Short: "Print the report of a run",
-		Args:  args(cobra.ExactArgs(1), "the directory of one run, or its archive"),
+		Long:  "Print the report of a run, or write it as HTML, Markdown or JSON.\n\nDIR is the --out of a run, or its archive.",
+		Example: `  rmqbench report results/mine --details
+  rmqbench report results/mine --html report.html`,
+		Args: args(cobra.ExactArgs(1), "the directory of one run, or its archive"),
 		RunE: func(_ *cobra.Command, dirs []string) error {
 			var tmp scratch
 			defer tmp.remove()
@@ -69,17 +72,17 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 		},
 	}
 
-	cmd.Flags().StringVar(&html, "html", "", "write one self-contained page to this file")
-	cmd.Flags().StringVar(&md, "md", "", "write Markdown to this file")
-	cmd.Flags().StringVar(&svg, "svg", "", "write the durability chart to this file")
-	cmd.Flags().BoolVar(&details, "details", false, "also print every verdict, the durability classes and where the time went")
+	cmd.Flags().SortFlags = false
+	cmd.Flags().StringVar(&html, "html", "", "write a self-contained HTML report to this `file`")
+	cmd.Flags().StringVar(&md, "md", "", "write Markdown to this `file`")
+	cmd.Flags().StringVar(&svg, "svg", "", "write the durability chart to this `file`")
+	cmd.Flags().BoolVar(&details, "details", false, "also print every verdict, the durability classes and the latency breakdown")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.Flags().StringVar(&publish.page, "publish", "",
-		"write the comparison of systems as a page of the documentation, "+
-			"with pictures and the run as an archive beside it; of an interrupted run the rounds that it finished; "+
-			"a page with a generated section \""+summarySection+"\" gets a summary there; the directory of make report replaces the whole page")
+		"write the finished rounds to this Markdown `page`, with charts and the run's archive beside it. "+
+			"A page with a generated section \"benchmarks\" gets a summary there; the results of make report replace the whole page")
 	cmd.Flags().StringVar(&publish.section, "section", "",
-		"with --publish: the generated section that gets the summary, of a run of rmq alone too; "+
+		"with --publish: `name` of the generated section that gets the summary, even for a run of rmq alone; "+
 			"a section \""+overviewSection+"\" of the page is made from all its runs")
 	cmd.Flags().StringVar(&publish.overview, "overview", "", "with --publish: another `page` that gets the section \""+overviewSection+"\", such as README.md")
 	return cmd

@@ -195,7 +195,13 @@ func fitHelp(root *cobra.Command, width int) {
 
 	help := root.HelpFunc()
 	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
-		cmd.Long = report.Wrapped(cmd.Long, width)
+		paragraphs := strings.Split(cmd.Long, "\n\n")
+		for i, p := range paragraphs {
+			if isTable := strings.HasPrefix(p, "  "); !isTable {
+				paragraphs[i] = report.Wrapped(p, width)
+			}
+		}
+		cmd.Long = strings.Join(paragraphs, "\n\n")
 		help(cmd, args)
 	})
 }

@@ -98,9 +98,9 @@ func (f *runFlags) declare(fl *pflag.FlagSet) {
 	endGroup(fl, factor.Storage)
 
 	fl.StringVar(&f.workload, "workload", "", "workload `file` of the OpenMessaging Benchmark; flags override it")
-	fl.IntVar(&base.OpenWindow, "open-window", bench.DefaultOpenWindow, "limit of messages in flight at a fixed rate")
+	fl.IntVar(&base.OpenWindow, "open-window", bench.DefaultOpenWindow, "maximum `number` of messages in flight at a fixed rate")
 	fl.BoolVar(&base.EveryTopic, "every-topic", false, "send one message to every topic before the load")
-	fl.IntVar(&base.Workers, "workers", 0, "goroutines that generate load (default half the cores)")
+	fl.IntVar(&base.Workers, "workers", 0, "`number` of goroutines that generate load (default half the cores)")
 	endGroup(fl, factor.Producers)
 
 	fl.Var(typed(&f.draft.Search, orWord(factor.Duration, "auto", 0), "auto"), "search",
@@ -118,7 +118,7 @@ func (f *runFlags) declare(fl *pflag.FlagSet) {
 	fl.Var(typed(&base.Duration, factor.Duration, "10s"), "duration", "`time` of each cell in a round (default 1s or 2s; with --reps 10s)")
 	fl.Var(typed(&f.budget, atLeast(1, "measures nothing: use a time such as 1m"), "3m"), "budget",
 		"`time` for adding rounds until every comparison is decided (default 3m; with other brokers 10m)")
-	fl.IntVar(&f.draft.Reps, "reps", 3, "a fixed number of rounds, without turns (default until decided)")
+	fl.IntVar(&f.draft.Reps, "reps", 3, "a fixed `number` of rounds, without turns (default until decided)")
 	fl.BoolVar(&f.quick, "quick", false, "a first result within 90 seconds: flush × replication in one round; with --driver, --repl or --topics, flush × topics")
 	fl.BoolVar(&f.quick, "smoke", false, "the same as --quick")
 	fl.Lookup("smoke").Hidden = true
@@ -126,7 +126,7 @@ func (f *runFlags) declare(fl *pflag.FlagSet) {
 		"add the cells that the command would have with these `flags`, such as '--repl=raft --size=100B'; repeatable")
 	fl.Var(typed(&base.Warmup, factor.Duration, "2s"), "warmup", "`time` of load before a measurement (default 300ms or 2s; with --reps 2s)")
 	fl.Var(typed(&base.Settle, factor.Duration, "1s"), "settle", "`time` for which the disk must be idle before that (default 200ms; with --reps 1s)")
-	fl.IntVar(&f.draft.ScheduleReps, "schedule-reps", 0, "rounds for cells with a fixed rate, if fewer than --reps")
+	fl.IntVar(&f.draft.ScheduleReps, "schedule-reps", 0, "`number` of rounds for cells with a fixed rate, if fewer than --reps")
 	fl.Var(typed(&base.MaxBytes, orWord(factor.Size, "auto", bench.AutoBytes), "auto"), "max-bytes",
 		"`size` of log that ends a measurement early; 0 is unlimited")
 	fl.BoolVar(&base.Kill, "kill", false, "kill the servers after the load, and measure their restart")
@@ -134,7 +134,7 @@ func (f *runFlags) declare(fl *pflag.FlagSet) {
 		"`time` after a --fault within which a system must come back")
 	fl.Var(typed(&f.diskBytes, factor.Size, "0"), "disk", "`size` of the drive of --fault=powercut; 0 fits it to the load")
 	fl.Var(typed(&base.Patience, factor.Duration, "0s"), "patience", "`time` limit for creating topics and for a restart; 0s is unlimited")
-	fl.Int64Var(&base.Seed, "seed", 1, "seed of order, schedule, topics and bodies")
+	fl.Int64Var(&base.Seed, "seed", 1, "random `seed` of order, schedule, topics and bodies")
 	fl.BoolVar(&f.noProbe, "no-probe", false, "do not measure the limits of the machine")
 	fl.Var(typed(&f.probeBudget, atLeast(1, "measures nothing: use 25s, or --no-probe"), "25s"), "probe-budget",
 		"`time` for measuring those limits (default 6s; with --reps 25s)")

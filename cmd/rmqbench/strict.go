@@ -11,7 +11,7 @@ import (
 
 // strictFlag adds --strict, which takes all gates without a value and some with one.
 func strictFlag(fl *pflag.FlagSet, gates *[]string, what string) {
-	help := what + "; =GATE,... looks at some only: " + strings.Join(results.GateNames(), ", ")
+	help := what + "; =CHECK,... selects some `checks`: " + strings.Join(results.GateNames(), ", ")
 	fl.StringSliceVar(gates, "strict", nil, help)
 	fl.Lookup("strict").NoOptDefVal = allGates
 }

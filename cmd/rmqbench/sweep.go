@@ -21,8 +21,8 @@ func newSweepCmd(stdout, stderr io.Writer) *cobra.Command {
 		Use:   "sweep",
 		Short: "Run a predefined series of benchmarks",
 		Long: "Run a predefined series of benchmarks.\n\n" +
-			"Each point gets a directory below --out, and tables.md there has the tables as Markdown. " +
-			"Points that are there are not measured again, so the same --out resumes an interrupted sweep.",
+			"Each point of the series gets a directory below --out, and the tables go to tables.md there. " +
+			"Finished points are not measured again, so the same --out resumes an interrupted sweep.",
 		Example: `  rmqbench sweep topics --only=lite,ordinary --most=10000
   rmqbench sweep growth --only=connections --reps=3
   rmqbench sweep grpc --only=receive-ack-each -- --profile-broker
@@ -49,10 +49,11 @@ func newOneSweepCmd(s *sweep.Sweep, stdout, stderr io.Writer) *cobra.Command {
 	o := s.Defaults
 	var overview string
 	cmd := &cobra.Command{
-		Use:   s.Name,
-		Short: s.Short,
-		Long:  s.Long,
-		Args:  args(cobra.NoArgs, "no arguments, only flags"),
+		Use:     s.Name,
+		Short:   s.Short,
+		Long:    s.Long,
+		Example: sweepExamples(s),
+		Args:    args(cobra.NoArgs, "no arguments, only flags"),
 		RunE: func(cmd *cobra.Command, given []string) (err error) {
 			o.RunFlags = given
 			if err := checkSweep(s, &o, cmd.Flags()); err != nil {
@@ -89,30 +90,30 @@ func newOneSweepCmd(s *sweep.Sweep, stdout, stderr io.Writer) *cobra.Command {
 		fl.StringSliceVar(&o.Only, "only", nil, "measure only these `rows`: "+strings.Join(s.Rows, ", "))
 	}
 	if o.Reps > 0 {
-		fl.IntVar(&o.Reps, "reps", o.Reps, "rounds; 6 or more give confidence intervals")
+		fl.IntVar(&o.Reps, "reps", o.Reps, "`number` of rounds; 6 or more give confidence intervals")
 	}
 	if o.Duration > 0 {
-		fl.DurationVar(&o.Duration, "duration", o.Duration, "measured phase of each round")
+		fl.DurationVar(&o.Duration, "duration", o.Duration, "`time` of each measurement")
 	}
 	if o.Messages > 0 {
-		fl.IntVar(&o.Messages, "messages", o.Messages, "number of messages")
+		fl.IntVar(&o.Messages, "messages", o.Messages, "`number` of messages")
 	}
 	if o.Most > 0 {
-		fl.IntVar(&o.Most, "most", o.Most, "most topics to measure")
+		fl.IntVar(&o.Most, "most", o.Most, "largest `number` of topics to measure")
 		fl.IntSliceVar(&o.Topics, "topics", nil, "measure only these `numbers` of topics, each a power of ten")
-		fl.Uint64Var(&o.Seed, "seed", o.Seed, "of the order within rounds")
-		fl.DurationVar(&o.ServerWarmup, "server-warmup", o.ServerWarmup, "load before the measurement of a Java server")
+		fl.Uint64Var(&o.Seed, "seed", o.Seed, "random `seed` of the order within rounds")
+		fl.DurationVar(&o.ServerWarmup, "server-warmup", o.ServerWarmup, "`time` of load that warms up a JVM")
 		fl.DurationVar(&o.Patience, "patience", o.Patience,
-			"time for topic creation, for the first messages and for the restart, each; a system stops where it needs more")
+			"`time` limit for each of topic creation, first messages and restart; a system that exceeds it gets no more topics")
 		fl.StringVar(&o.Page, "page", "", "Markdown `file` whose generated section \"topics\" gets the main tables; "+
 			"topics.svg goes beside it")
 		fl.StringVar(&overview, "overview", "", overviewUsage)
 	}
 	fl.DurationVar(&o.Budget, "budget", cmp.Or(o.Budget, 24*time.Hour),
-		"no point begins after this time; 0s only prints the tables")
-	outUsage := "directory of the points"
+		"`time` after which no further point starts; 0s only prints the tables")
+	outUsage := "`directory` for the results"
 	if o.Out == "" {
-		outUsage += " (default results/" + s.Name + "-<time>)"
+		outUsage += " (default results/" + s.Name + "-TIME)"
 	}
 	fl.StringVar(&o.Out, "out", o.Out, outUsage)
 
@@ -122,6 +123,22 @@ func newOneSweepCmd(s *sweep.Sweep, stdout, stderr io.Writer) *cobra.Command {
 		return pflag.NormalizedName(cmp.Or(aliases[name], name))
 	})
 	return cmd
+}
+
+// sweepExamples returns the whole sweep, and a smaller one.
+func sweepExamples(s *sweep.Sweep) string {
+	whole := "  rmqbench sweep " + s.Name
+	smaller := whole
+	if len(s.Rows) > 1 {
+		smaller += " --only=" + s.Rows[0]
+	}
+	if s.Defaults.Messages > 0 {
+		smaller += " --messages=50000"
+	}
+	if s.Defaults.Most > 0 {
+		smaller += " --most=10000"
+	}
+	return whole + "\n" + smaller + " --out=results/mine"
 }
 
 // checkSweep rejects bad flags before anything is measured.

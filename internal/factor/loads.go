@@ -31,7 +31,7 @@ var Loads = []Load{
 		is:     func(level func(string) string) bool { return streaming.fit(level) && level("cache") != "" },
 	},
 	{
-		Name: "neighbour", Help: "a modest producer at 1000 msg/s beside 4 connections with 1024 in flight each",
+		Name: "neighbour", Help: "a low-rate producer at 1000 msg/s beside 4 connections with 1024 in flight each",
 		levels:       Levels{"producers": "4", "window": "1024", "rate": "max", "neighbour": "1000"},
 		is:           func(level func(string) string) bool { return level("neighbour") != "" },
 		AnyProducers: true,

@@ -100,7 +100,7 @@ var Table = []*Factor{
 		label: rateLabel, Shape: compound(shape.ParseStages),
 	},
 	{
-		Name: "neighbour", Group: Producers, Help: "`rates` in msg/s of a modest producer beside the load, whose latency is reported",
+		Name: "neighbour", Group: Producers, Help: "`rates` in msg/s of a low-rate producer beside the load, whose latency is reported",
 		parse: between(1, maxNeighbour), label: words("modest producer at %s msg/s"), Needs: secondProducer, Local: true,
 		apply: func(c Levels, level string, given Given) {
 			c["neighbour"] = level

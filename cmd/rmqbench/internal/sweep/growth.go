@@ -29,8 +29,9 @@ var growthRows = []matrix{
 
 var growthSweep = &Sweep{
 	Name:  "growth",
-	Short: "Cost of ten times the connections, topics or backlog",
-	Long: "Make one factor ten times as large, leave the others unchanged, and compare the broker's " +
+	Short: "Measure the cost of ten times the connections, topics or backlog",
+	Long: "Measure how the broker scales. " +
+		"Make one factor ten times as large, leave the others unchanged, and compare the broker's " +
 		"CPU per message, memory and throughput. Messages count when they are sent and when they are consumed. " +
 		"Takes about 15 minutes.",
 	Rows:     matrixNames(growthRows),

@@ -28,14 +28,14 @@ var grpcRows = []matrix{
 
 var grpcSweep = &Sweep{
 	Name:  factor.GRPC,
-	Short: "Broker CPU per message over gRPC and over remoting",
+	Short: "Compare broker CPU per message over gRPC and over remoting",
 	Long: "Measure the broker's CPU per message of 1 KiB for sends, pulls, pops and gRPC receives. " +
 		"64 synchronous producers share one connection; four consumers read a backlog in batches of 32. " +
 		"The official gRPC clients send one ack per message. Takes about 5 minutes.\n\n" +
-		"For Apache's broker with its proxy in the same process, on this machine, add:\n" +
-		"-- --target=127.0.0.1:9876 --grpc-endpoint=127.0.0.1:8081\n" +
-		"Its JVM needs a first sweep to warm up.\n\n" +
-		"For a CPU profile of each load, add:\n-- --profile-broker",
+		"For Apache's broker with its proxy in the same process, on this machine, add these flags; " +
+		"its JVM needs a first sweep to warm up:\n\n" +
+		"  -- --target=127.0.0.1:9876 --grpc-endpoint=127.0.0.1:8081\n\n" +
+		"For a CPU profile of each load, add:\n\n  -- --profile-broker",
 	Rows:     matrixNames(grpcRows),
 	Defaults: Options{Reps: 3, Duration: 3 * time.Second},
 	RunFlags: true,

@@ -13,9 +13,10 @@ import (
 )
 
 var invisibleSweep = scenarioSweep("invisible",
-	"Memory for messages that are received and not acknowledged",
-	"Receive --messages over gRPC without acknowledging them, kill the broker, and acknowledge all with their old "+
-		"receipts. Prints the broker's memory after each step, and fails if a message shows again.",
+	"Measure the memory of received, unacknowledged messages",
+	"Measure the memory of unacknowledged messages. "+
+		"Receive --messages over gRPC without acknowledging them, kill the broker, and acknowledge all with their old "+
+		"receipts. Prints the broker's memory after each step, and fails if a message is redelivered.",
 	scenario{"invisible", client.ProducerOptions{AutoBatch: true}, invisible},
 )
 

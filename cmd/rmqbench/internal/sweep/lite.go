@@ -17,7 +17,7 @@ import (
 )
 
 var liteSweep = scenarioSweep("lite",
-	"Memory, restart time and CPU for many lite topics",
+	"Measure memory, restart time and CPU for many lite topics",
 	"Create a lite topic for each of --messages, then give each a consumer offset and a subscriber. "+
 		"Prints the memory per lite topic and the restart time after each step, the broker's CPU per message for "+
 		"10,000 active lite topics, and the time to delete all. For their throughput, see rmqbench sweep topics.",

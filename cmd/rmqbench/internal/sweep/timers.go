@@ -13,8 +13,9 @@ import (
 )
 
 var timersSweep = scenarioSweep("timers",
-	"Delivery of timed messages: all due at once, and 10,000 a second",
-	"burst stores --messages that are due at the same time, and measures how long their delivery takes "+
+	"Measure the throughput and precision of timed messages",
+	"Measure the throughput and precision of timed messages.\n\n"+
+		"burst stores --messages that are due at the same time, and measures how long their delivery takes "+
 		"and the latency of normal sends meanwhile. precision sends 10,000 timed messages a second, "+
 		"and measures how late they reach their topic.",
 	scenario{"burst", client.ProducerOptions{}, timerBurst},
@@ -22,7 +23,7 @@ var timersSweep = scenarioSweep("timers",
 )
 
 var transactionsSweep = scenarioSweep("transactions",
-	"Broker CPU per message in a transaction, against a normal send",
+	"Compare broker CPU for transactional and normal sends",
 	"Send --messages of 100 bytes normally and in committed transactions, in five alternating rounds, "+
 		"and compare the broker's CPU per message.",
 	scenario{"transactions", client.ProducerOptions{CheckTransaction: client.CheckFunc(commit[*client.MessageExt])}, transactions},

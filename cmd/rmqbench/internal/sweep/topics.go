@@ -19,7 +19,7 @@ import (
 
 var topicsSweep = &Sweep{
 	Name:  "topics",
-	Short: "Throughput and memory from one topic to a million",
+	Short: "Measure throughput and memory from one topic to a million",
 	Long: "Measure throughput, p99 latency, memory and the restart after kill -9 from one topic to a million, " +
 		"for rmq and for the other brokers that make peers has installed. " +
 		"Each point is a new single server under rmqbench run " + topicsLoad + ", with its best settings; RabbitMQ has quorum queues. " +

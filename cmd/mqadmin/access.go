@@ -26,14 +26,14 @@ func accessCommands() []command {
 		{"deleteUser", "Delete a user and its policies", deleteUser},
 		{"getUser", "Show a user", getUser},
 		{"listUser", "List the users", listUser},
-		{"createAcl", "Allow or deny a user something", change(protocol.RequestAuthCreateACL, "create")},
-		{"updateAcl", "Change what a user is allowed or denied", change(protocol.RequestAuthUpdateACL, "update")},
-		{"deleteAcl", "Delete policies of a user", deleteACL},
-		{"getAcl", "Show the policies of a user", getACL},
-		{"listAcl", "List the policies of all users", listACL},
-		{"checkAcl", "Show whether a user may do something, and by which policy", checkACL},
-		{"copyAcl", "Copy policies from one broker to another", copyACL},
-		{"importAcl", "Make users and policies of a plain_acl.yml of RocketMQ 4.9", importACL},
+		{"createAcl", "Create an ACL policy that allows or denies access to a user", change(protocol.RequestAuthCreateACL, "create")},
+		{"updateAcl", "Change an ACL policy of a user", change(protocol.RequestAuthUpdateACL, "update")},
+		{"deleteAcl", "Delete ACL policies of a user", deleteACL},
+		{"getAcl", "Show the ACL policies of a user", getACL},
+		{"listAcl", "List the ACL policies of all users", listACL},
+		{"checkAcl", "Check whether a user is authorized, and by which policy", checkACL},
+		{"copyAcl", "Copy ACL policies from one broker to another", copyACL},
+		{"importAcl", "Import users and ACL policies from RocketMQ 4.9's plain_acl.yml", importACL},
 	}
 }
 
@@ -48,11 +48,11 @@ func (t *tool) ask(
 }
 
 func createUser(f *flags) action {
-	to := f.needTarget("at")
-	name := f.need("username", "u", "name of the user")
-	password := f.need("password", "p", "password of the user, the secret key of its clients")
-	kind := f.text("user-type", "t", "", "Normal, or Super for one who may do everything (default Normal)")
-	attributes := f.attributes("", "quotas to set, like +quota.send.messages=2000,+quota.receive.bytes=10MiB")
+	to := f.needTarget("apply to")
+	name := f.need("username", "u", "`name` of the user")
+	password := f.need("password", "p", "`password` of the user, the secret key of its clients")
+	kind := f.text("user-type", "t", "", "user `type`: Normal, or Super with all permissions (default Normal)")
+	attributes := f.attributes("", "`quotas` to set, such as +quota.send.messages=2000,+quota.receive.bytes=10MiB")
 	return func(ctx context.Context, t *tool) (any, error) {
 		if err := checkUserChanges(ctx, t, to, *attributes); err != nil {
 			return nil, err
@@ -66,12 +66,12 @@ func createUser(f *flags) action {
 }
 
 func updateUser(f *flags) action {
-	to := f.needTarget("at")
-	name := f.need("username", "u", "name of the user")
-	password := f.text("password", "p", "", "new password")
-	kind := f.text("user-type", "t", "", "Normal or Super")
-	status := f.text("user-status", "s", "", "enable or disable")
-	attributes := f.attributes("", "quotas to set and remove, like +quota.send.messages=2000,-quota.receive.bytes")
+	to := f.needTarget("apply to")
+	name := f.need("username", "u", "`name` of the user")
+	password := f.text("password", "p", "", "new `password`")
+	kind := f.text("user-type", "t", "", "user `type`: Normal or Super")
+	status := f.text("user-status", "s", "", "`status`: enable or disable")
+	attributes := f.attributes("", "`quotas` to set and remove, such as +quota.send.messages=2000,-quota.receive.bytes")
 	return func(ctx context.Context, t *tool) (any, error) {
 		u := protocol.UserInfo{
 			Password:   *password,
@@ -93,8 +93,8 @@ func updateUser(f *flags) action {
 }
 
 func deleteUser(f *flags) action {
-	to := f.needTarget("at")
-	name := f.need("username", "u", "name of the user")
+	to := f.needTarget("apply to")
+	name := f.need("username", "u", "`name` of the user")
 	return func(ctx context.Context, t *tool) (any, error) {
 		u, err := findUser(ctx, t, to, *name)
 		if err == nil && u.Username == "" {
@@ -167,8 +167,8 @@ func findUser(ctx context.Context, t *tool, to *target, name string) (u foundUse
 }
 
 func getUser(f *flags) action {
-	to := f.needTarget("ask")
-	name := f.need("username", "u", "name of the user")
+	to := f.needTarget("query")
+	name := f.need("username", "u", "`name` of the user")
 	wide := f.showAttributes()
 	return func(ctx context.Context, t *tool) (any, error) {
 		c, err := compareUsers(ctx, t, to, func(user string) bool { return user == *name })
@@ -183,8 +183,8 @@ func getUser(f *flags) action {
 }
 
 func listUser(f *flags) action {
-	to := f.needTarget("ask")
-	filter := f.text("filter", "f", "", "only users with this in their names")
+	to := f.needTarget("query")
+	filter := f.text("filter", "f", "", "only users whose name contains this `text`")
 	wide := f.showAttributes()
 	return func(ctx context.Context, t *tool) (any, error) {
 		c, err := compareUsers(ctx, t, to, func(user string) bool { return strings.Contains(user, *filter) })
@@ -213,12 +213,12 @@ func commaList(text string) []string {
 
 // putACL is the setup of createAcl and updateAcl. what is the verb for the line that reports success.
 func putACL(f *flags, code protocol.RequestCode, what string) action {
-	to := f.needTarget("at")
-	subject := f.need("subject", "s", "the user, like User:alice")
-	resources := f.need("resources", "r", "what it is about, like Topic:orders,Group:pay*")
-	actions := f.need("actions", "a", "Pub, Sub, Create, Update, Delete, Get, List or All, with commas")
-	from := f.text("source-ip", "i", "", "only for clients at these addresses and networks, with commas; '' for all")
-	decision := f.need("decision", "d", "Allow or Deny")
+	to := f.needTarget("apply to")
+	subject := f.need("subject", "s", "`user`, such as User:alice")
+	resources := f.need("resources", "r", "`resources`, such as Topic:orders,Group:pay*")
+	actions := f.need("actions", "a", "`actions`, comma-separated: Pub, Sub, Create, Update, Delete, Get, List, All")
+	from := f.text("source-ip", "i", "", "only for these client `addresses` and networks, comma-separated; '' for all")
+	decision := f.need("decision", "d", "`decision`: Allow or Deny")
 	return func(ctx context.Context, t *tool) (any, error) {
 		p := protocol.PolicyInfo{PolicyType: protocol.PolicyCustom}
 		for _, r := range commaList(*resources) {
@@ -327,8 +327,8 @@ func (r aclRow) policy() string {
 }
 
 func getACL(f *flags) action {
-	to := f.needTarget("ask")
-	subject := f.need("subject", "s", "the user, like User:alice")
+	to := f.needTarget("query")
+	subject := f.need("subject", "s", "`user`, such as User:alice")
 	return func(ctx context.Context, t *tool) (any, error) {
 		c, err := compareUsers(ctx, t, to, func(user string) bool { return "User:"+user == subjectOf(*subject) })
 		if err == nil && len(c.Users) == 0 {
@@ -342,9 +342,9 @@ func getACL(f *flags) action {
 }
 
 func listACL(f *flags) action {
-	to := f.needTarget("ask")
-	subject := f.text("subject", "s", "", "only users with this in their names")
-	resource := f.text("resource", "r", "", "only policies with this in their resources")
+	to := f.needTarget("query")
+	subject := f.text("subject", "s", "", "only users whose name contains this `text`")
+	resource := f.text("resource", "r", "", "only policies whose resource contains this `text`")
 	return func(ctx context.Context, t *tool) (any, error) {
 		c, err := compareUsers(ctx, t, to, func(user string) bool { return strings.Contains("User:"+user, *subject) })
 		if err != nil {
@@ -355,9 +355,9 @@ func listACL(f *flags) action {
 }
 
 func copyACL(f *flags) action {
-	from := f.need("from-broker", "f", "address of the broker that has the policies")
-	to := f.need("to-broker", "t", "address of the broker that gets them, and has the users")
-	subjects := f.text("subjects", "s", "", "only those of these users, with commas")
+	from := f.need("from-broker", "f", "`host:port` of the broker to copy from")
+	to := f.need("to-broker", "t", "`host:port` of the broker to copy to, where the users must exist")
+	subjects := f.text("subjects", "s", "", "only the policies of these `users`, comma-separated")
 	return func(ctx context.Context, t *tool) (any, error) {
 		var all []protocol.ACLInfo
 		noFilter := &protocol.ListACLsHeader{}

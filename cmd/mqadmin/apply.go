@@ -25,8 +25,8 @@ import (
 
 func setupCommands() []command {
 	return []command{
-		{"apply", "Create or change the topics, consumer groups and users of a YAML file, at all brokers", apply},
-		{"checkRoundTrip", "Send a message through every broker and receive it, by remoting and by gRPC", checkRoundTrip},
+		{"apply", "Create or update topics, consumer groups and users from YAML", apply},
+		{"checkRoundTrip", "Check send and receive on every broker, over remoting and gRPC", checkRoundTrip},
 	}
 }
 
@@ -129,9 +129,9 @@ func (d *declared) check() error {
 }
 
 func apply(f *flags) action {
-	cluster := f.need("cluster-name", "c", "name of the cluster")
-	file := f.need("filename", "f", "YAML file with brokers, topics, consumerGroups and users")
-	wait := f.Duration("wait", 0, "try again for this long while the cluster starts or elects, such as 5m")
+	cluster := f.need("cluster-name", "c", "`name` of the cluster")
+	file := f.need("filename", "f", "YAML `file` with brokers, topics, consumerGroups and users")
+	wait := f.Duration("wait", 0, "`time` to retry while the cluster starts or elects a leader, such as 5m")
 	return func(ctx context.Context, t *tool) (any, error) {
 		d, err := readDeclared(*file)
 		if err != nil {

@@ -22,20 +22,20 @@ func brokerCommands() []command {
 		}
 	}
 	return []command{
-		{"brokerStatus", "Show a broker's figures", brokerStatus},
-		{"getTimerMetrics", "Show how many messages wait for their time, by topic", getTimerMetrics},
-		{"brokerConsumeStats", "Show how far every consumer group of a broker is", brokerConsumeStats},
+		{"brokerStatus", "Show the runtime statistics of brokers", brokerStatus},
+		{"getTimerMetrics", "Count pending timed messages by topic", getTimerMetrics},
+		{"brokerConsumeStats", "Show the lag of every consumer group on a broker", brokerConsumeStats},
 		{"getBrokerConfig", "Show the configuration of brokers", getBrokerConfig},
 		{"updateBrokerConfig", "Change a key of the configuration of brokers", updateBrokerConfig},
-		{"cleanExpiredCQ", "Remove queues whose messages are gone",
+		{"cleanExpiredCQ", "Remove consume queues whose messages have all expired",
 			clean("expired consume queues", (*client.Admin).CleanExpiredConsumeQueues)},
-		{"cleanUnusedTopic", "Remove queues of topics that are gone",
+		{"cleanUnusedTopic", "Remove the consume queues of deleted topics",
 			clean("unused topics", (*client.Admin).CleanUnusedTopics)},
-		{"deleteExpiredCommitLog", "Delete files of the log past their time",
+		{"deleteExpiredCommitLog", "Delete commit log segments that are past their retention time",
 			clean("expired log files", (*client.Admin).DeleteExpiredCommitLog)},
 		{"scrub", "Show or start the check of all stored data for corruption", scrub},
-		{"bucket", "Give up a lost object of the bucket, or replace a lost bucket", bucket},
-		{"haStatus", "Show how the replicas of a broker keep up", haStatus},
+		{"bucket", "Abandon a lost object in object storage, or replace a lost bucket", bucket},
+		{"haStatus", "Show the replication state and lag of a broker's replicas", haStatus},
 	}
 }
 
@@ -69,7 +69,7 @@ func (l valueList) text(p *page) {
 }
 
 func brokerStatus(f *flags) action {
-	to := f.needTarget("ask")
+	to := f.needTarget("query")
 	return func(ctx context.Context, t *tool) (any, error) {
 		return eachOf(ctx, t, to.all, func(addr string) (values, error) {
 			info, err := t.admin.RuntimeInfo(ctx, addr)
@@ -83,7 +83,7 @@ func brokerStatus(f *flags) action {
 }
 
 func getTimerMetrics(f *flags) action {
-	to := f.needTarget("ask")
+	to := f.needTarget("query")
 	return func(ctx context.Context, t *tool) (any, error) {
 		return eachOf(ctx, t, to.all, func(addr string) (values, error) {
 			resp, err := t.admin.Invoke(ctx, addr, protocol.RequestGetTimerMetrics, nil, nil)
@@ -155,7 +155,7 @@ func nodesOf(ctx context.Context, t *tool, addr, cluster string) (addrs []string
 }
 
 func getBrokerConfig(f *flags) action {
-	to := f.needTarget("ask")
+	to := f.needTarget("query")
 	return func(ctx context.Context, t *tool) (any, error) {
 		// With -c, the heading of a slave names its master. That needs the name servers' view of the cluster.
 		masterOf := map[string]string{}
@@ -191,8 +191,8 @@ func getBrokerConfig(f *flags) action {
 func updateBrokerConfig(f *flags) action {
 	to := f.needTarget("change")
 	slaves := f.truth("update-all-broker", "a", false, "with -c: slaves too")
-	key := f.need("key", "k", "name of the key")
-	value := f.need("value", "v", "its new value")
+	key := f.need("key", "k", "`name` of the key")
+	value := f.need("value", "v", "new `value` of the key")
 	return func(ctx context.Context, t *tool) (any, error) {
 		ofOneNode := *key == "externalAddress"
 		if ofOneNode && to.cluster != "" && *value != "" {
@@ -270,7 +270,7 @@ type cleanCall func(*client.Admin, context.Context, string) error
 // cleanAction makes brokers clean up: one, those of a cluster, or all.
 func cleanAction(f *flags, what string, call cleanCall) action {
 	addr := f.address("broker-addr", "only the broker at this `host:port`")
-	cluster := f.text("cluster", "c", "", "only the brokers of this cluster (default: of all)")
+	cluster := f.text("cluster", "c", "", "only the brokers of this `cluster` (default all)")
 	return func(ctx context.Context, t *tool) (any, error) {
 		addrs := func(ctx context.Context, t *tool) ([]string, error) {
 			return nodesOf(ctx, t, *addr, *cluster)
@@ -307,9 +307,9 @@ func (l *lagTable) text(p *page) {
 
 func brokerConsumeStats(f *flags) action {
 	addr := f.needAddress("broker-addr", "the broker's `host:port`")
-	timeout := f.number("timeout-millis", "t", 50_000, "how long the broker may take, in milliseconds")
-	level := f.number("level", "l", 0, "only queues that are at least so many messages behind")
-	ordered := f.truth("order", "o", false, "only consumer groups that consume orderly")
+	timeout := f.number("timeout-millis", "t", 50_000, "timeout in `milliseconds`")
+	level := f.number("level", "l", 0, "only queues with a lag of at least this many `messages`")
+	ordered := f.truth("order", "o", false, "only consumer groups with ordered consumption")
 	return func(ctx context.Context, t *tool) (any, error) {
 		limit := time.Duration(*timeout) * time.Millisecond
 		ctx, cancel := context.WithTimeout(ctx, limit)
@@ -411,8 +411,8 @@ func (l haList) text(p *page) {
 }
 
 func haStatus(f *flags) action {
-	to := f.target("ask") // without -b and -c: all brokers
-	interval := f.number("interval", "i", 0, "show it again every so many seconds")
+	to := f.target("query") // without -b and -c: all brokers
+	interval := f.number("interval", "i", 0, "repeat at this interval in `seconds`")
 	return func(ctx context.Context, t *tool) (any, error) {
 		return every(ctx, t, *interval, func() (any, error) {
 			addrs, err := nodesOf(ctx, t, to.addr, to.cluster)

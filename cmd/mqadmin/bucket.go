@@ -36,9 +36,9 @@ func (l bucketLoss) text(p *page) {
 
 func bucket(f *flags) action {
 	do := f.choice("give-up", "renew")
-	addr := f.needAddress("broker-addr", "the master, or any member of the raft group, a `host:port`")
-	key := f.text("key", "k", "", "to give up: the object, as the broker's log or 'store verify' names it")
-	accept := f.flag("accept-loss", "f", "do it; without this, only show what would be lost")
+	addr := f.needAddress("broker-addr", "`host:port` of the master, or of any member of the raft group")
+	key := f.text("key", "k", "", "with give-up: `key` of the object, from the broker's log or 'store verify'")
+	accept := f.flag("accept-loss", "f", "apply the change; otherwise only show what would be lost")
 	return func(ctx context.Context, t *tool) (any, error) {
 		if (*do == "give-up") != (*key != "") {
 			return nil, usage("give -k (--key) to give an object up, and only then")

@@ -24,11 +24,11 @@ type verdictRow struct {
 
 // checkACL fails unless every selected server allows every action on every resource.
 func checkACL(f *flags) action {
-	to := f.needTarget("ask")
-	subject := f.need("subject", "s", "the user, like User:alice")
-	resources := f.need("resources", "r", "what it is about, like Topic:orders,Group:billing")
-	actions := f.need("actions", "a", "Pub, Sub, Create, Update, Delete, Get or List, with commas")
-	from := f.text("source-ip", "i", "", "address of the client, for policies with addresses")
+	to := f.needTarget("query")
+	subject := f.need("subject", "s", "`user`, such as User:alice")
+	resources := f.need("resources", "r", "`resources`, such as Topic:orders,Group:billing")
+	actions := f.need("actions", "a", "`actions`, comma-separated: Pub, Sub, Create, Update, Delete, Get, List")
+	from := f.text("source-ip", "i", "", "`address` of the client, for policies with addresses")
 	return func(ctx context.Context, t *tool) (any, error) {
 		name := strings.TrimPrefix(*subject, "User:")
 		var questions []protocol.CheckACLHeader

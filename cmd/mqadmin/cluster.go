@@ -19,7 +19,7 @@ func clusterCommands() []command {
 	return []command{
 		{"clusterList", "List clusters and brokers with their load", clusterList},
 		{"health", "Check all brokers and name servers; exit 1 if one has a fault", clusterHealth},
-		{"clusterRT", "Send messages to every broker and show how long it takes", clusterRT},
+		{"clusterRT", "Measure the send latency of every broker", clusterRT},
 	}
 }
 
@@ -48,10 +48,10 @@ type roleRow struct {
 }
 
 func clusterList(f *flags) action {
-	byRole := f.flag("roles", "r", "show who is master or slave, leader or follower, by what each broker says of itself")
-	more := f.flag("more-stats", "m", "show what went in and out, yesterday and today")
-	interval := f.number("interval", "i", 0, "show it again every so many seconds")
-	cluster := f.text("cluster-name", "c", "", "only this cluster")
+	byRole := f.flag("roles", "r", "show the role that each broker reports: master, slave, leader or follower")
+	more := f.flag("more-stats", "m", "show the messages in and out, yesterday and today")
+	interval := f.number("interval", "i", 0, "repeat at this interval in `seconds`")
+	cluster := f.text("cluster-name", "c", "", "only this `cluster`")
 	return func(ctx context.Context, t *tool) (any, error) {
 		return every(ctx, t, *interval, func() (any, error) {
 			brokers, err := overview.Nodes(ctx, t.admin, *cluster)
@@ -157,12 +157,12 @@ type roundTrip struct {
 }
 
 func clusterRT(f *flags) action {
-	amount := f.number("amount", "a", 100, "messages for each broker")
-	size := f.number("size", "s", 128, "bytes of a message")
-	cluster := f.text("cluster", "c", "", "only this cluster")
-	interval := f.number("interval", "i", 10, "show it again every so many seconds, 0: once")
+	amount := f.number("amount", "a", 100, "`number` of messages per broker")
+	size := f.number("size", "s", 128, "message size in `bytes`")
+	cluster := f.text("cluster", "c", "", "only this `cluster`")
+	interval := f.number("interval", "i", 10, "repeat at this interval in `seconds`; 0 runs once")
 	asLog := f.truth("print-log", "p", false, "print lines for a log: time|room|cluster|broker|RT")
-	room := f.text("machine-room", "m", "noname", "name of the room in those lines")
+	room := f.text("machine-room", "m", "noname", "`name` of the data center, for --print-log")
 	return func(ctx context.Context, t *tool) (any, error) {
 		if *amount < 2 || *size < 1 {
 			return nil, usage("--amount=%d and --size=%d: "+

@@ -52,8 +52,8 @@ func families() []family {
 			slices.Concat(groupCommands(), consumerCommands(), offsetCommands())},
 		{"lite", "Lite topics:", liteCommands()},
 		{"message", "Messages:", slices.Concat(messageCommands(), readCommands(), sendCommands())},
-		{"access", "Users and what they may do:", accessCommands()},
-		{"export", "Exports and watching:", slices.Concat(exportCommands(), monitorCommands())},
+		{"access", "Users and access control:", accessCommands()},
+		{"export", "Exports and monitoring:", slices.Concat(exportCommands(), monitorCommands())},
 	}
 }
 
@@ -96,7 +96,7 @@ func newClusterCmd(c command, group string, stdout, stderr io.Writer) *cobra.Com
 	f.SortFlags = false
 	act := c.setup(f)
 	f.StringVarP(&namesrv, "namesrv-addr", "n", os.Getenv("NAMESRV_ADDR"),
-		"name servers, `host:port;host:port` (default $NAMESRV_ADDR, else "+defaultNamesrv+")")
+		"`addresses` of name servers, as host:port;host:port (default $NAMESRV_ADDR, else "+defaultNamesrv+")")
 	// The usage text names the default. Do not print the value of this environment beside it.
 	f.Lookup("namesrv-addr").DefValue = ""
 	at.flags(f.FlagSet)
@@ -200,7 +200,7 @@ func (f *flags) needNumber(name, letter, usage string) *int64 {
 // needQueue declares the number of a queue, which must be given.
 func (f *flags) needQueue(name, letter string) *int32 {
 	f.required = append(f.required, name)
-	return f.Int32P(name, letter, 0, "number of the queue (required)")
+	return f.Int32P(name, letter, 0, "queue `id` (required)")
 }
 
 // address declares -b, the address of a broker.
@@ -230,14 +230,14 @@ func (f *flags) truth(name, letter string, value bool, usage string) *bool {
 
 // ignored declares a flag that stock tools have and that means nothing here.
 func (f *flags) ignored(name, letter, why string) {
-	f.StringP(name, letter, "", "accepted: "+why)
+	f.StringP(name, letter, "", "the `value` is ignored: "+why)
 }
 
 // target declares the two ways to select brokers: -b one, -c those of a cluster.
 func (f *flags) target(verb string) *target {
 	t := &target{}
 	f.VarP((*address)(&t.addr), "broker-addr", "b", verb+" the broker at this `host:port`")
-	f.StringVarP(&t.cluster, "cluster-name", "c", "", verb+" the brokers of this cluster")
+	f.StringVarP(&t.cluster, "cluster-name", "c", "", verb+" the brokers of this `cluster`")
 	return t
 }
 

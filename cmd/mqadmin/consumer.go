@@ -15,9 +15,9 @@ import (
 
 func consumerCommands() []command {
 	return []command{
-		{"consumerProgress", "Show how far consumer groups are behind", consumerProgress},
-		{"consumerStatus", "Ask the members of a consumer group what they are doing", consumerStatus},
-		{"consumerConnection", "Show the members of a consumer group and what they subscribe to", consumerConnection},
+		{"consumerProgress", "Show the offsets and lag of consumer groups", consumerProgress},
+		{"consumerStatus", "Show the runtime state of the members of a consumer group", consumerStatus},
+		{"consumerConnection", "Show the members of a consumer group and their subscriptions", consumerConnection},
 		{"producerConnection", "Show the members of a producer group", producerConnection},
 		{"producer", "Show all producers of a broker", producers},
 	}
@@ -62,8 +62,8 @@ func (g *groupProgress) text(p *page) {
 }
 
 func consumerProgress(f *flags) action {
-	group := f.text("group-name", "g", "", "the consumer group (default: all, one line each)")
-	topic := f.text("topic-name", "t", "", "with -g: only this topic")
+	group := f.text("group-name", "g", "", "`name` of the consumer group (default all, one line each)")
+	topic := f.text("topic-name", "t", "", "with -g: only this `topic`")
 	showIP := f.truth("show-client-ip", "s", false, "with -g: show which member has the queue")
 	f.ignored("cluster", "c", "a consumer group's brokers are found by its name")
 	return func(ctx context.Context, t *tool) (any, error) {
@@ -188,8 +188,8 @@ func (g *groupMembers) text(p *page) {
 }
 
 func consumerConnection(f *flags) action {
-	group := f.need("consumer-group", "g", "name of the consumer group")
-	addr := f.address("broker-addr", "ask the broker at this `host:port` (default: one that knows the consumer group)")
+	group := f.need("consumer-group", "g", "`name` of the consumer group")
+	addr := f.address("broker-addr", "query the broker at this `host:port` (default any with the consumer group)")
 	return func(ctx context.Context, t *tool) (any, error) {
 		cc, err := membersOf(ctx, t, *addr, *group)
 		if err != nil {
@@ -227,8 +227,8 @@ func (l producerList) text(p *page) {
 }
 
 func producerConnection(f *flags) action {
-	group := f.need("producer-group", "g", "name of the producer group")
-	topic := f.need("topic", "t", "a topic that it sends to")
+	group := f.need("producer-group", "g", "`name` of the producer group")
+	topic := f.need("topic", "t", "a `topic` that it sends to")
 	return func(ctx context.Context, t *tool) (any, error) {
 		pc, err := t.admin.ProducerConnection(ctx, *group, *topic)
 		if err != nil {

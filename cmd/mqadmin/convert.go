@@ -16,15 +16,16 @@ func newConvertCmd(stdout io.Writer, f *storeFlags) *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
 		Use:   "convert DIR -c FILE",
-		Short: "Copy a store into a new raft group, with topics, consumer groups, offsets and all that is pending",
-		Long: `Copy a store into a new raft group, with topics, consumer groups, offsets and all that is pending.
+		Short: "Copy a store with its metadata and pending messages into a new raft group",
+		Long: `Copy a store with its metadata and pending messages into a new raft group.
 
-DIR is the storePathRootDir of a stopped broker: the leader of Apache's DLedger, the master of its controller mode, or a master of
-either broker. It may also be raft-ID of a member of a raft group. It is only read.
-FILE is the configuration of one member of the new raft group. The result goes to its storePathRootDir.
-Then start all members: the others start empty, and are filled.
+DIR is the storePathRootDir of a stopped broker: the leader of Apache's DLedger, the master of its
+controller mode, or a master of either broker. It may also be raft-ID of a member of a raft group.
+It is only read. FILE is the configuration of one member of the new raft group. The result goes to
+its storePathRootDir. Then start all members: the others start empty, and are filled.
 
-Queue offsets, store times and unique keys stay. Offset message ids change, and the old ones find no message.`,
+Queue offsets, store times and unique keys stay. Offset message ids change, and the old ones find no
+message.`,
 		Args: oneDir,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if file == "" {

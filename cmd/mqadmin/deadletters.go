@@ -55,10 +55,10 @@ func (r *resent) send(ctx context.Context, letter *client.MessageExt) error {
 }
 
 func resendDeadLetters(f *flags) action {
-	group := f.need("group-name", "g", "the consumer group that gets them")
+	group := f.need("group-name", "g", "`name` of the consumer group")
 	when := newSpan(f, "b")
-	ids := f.text("msg-id", "i", "", "only the dead letter with this id; several with commas")
-	again := f.flag("again", "", "also those that were sent again before")
+	ids := f.text("msg-id", "i", "", "only the dead letters with these `ids`, comma-separated")
+	again := f.flag("again", "", "include dead letters that were already redelivered")
 	return func(ctx context.Context, t *tool) (any, error) {
 		topic := message.DLQPrefix + *group
 		r := &resent{

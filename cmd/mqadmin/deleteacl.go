@@ -12,9 +12,9 @@ import (
 )
 
 func deleteACL(f *flags) action {
-	to := f.needTarget("at")
-	subject := f.need("subject", "s", "the user, like User:alice")
-	resources := f.text("resources", "r", "", "only the policies for these, with commas (default all)")
+	to := f.needTarget("apply to")
+	subject := f.need("subject", "s", "`user`, such as User:alice")
+	resources := f.text("resources", "r", "", "only the policies for these `resources`, comma-separated (default all)")
 	return func(ctx context.Context, t *tool) (any, error) {
 		u, err := findUser(ctx, t, to, strings.TrimPrefix(*subject, "User:"))
 		if err = cmp.Or(err, u.aclErr); err != nil {

@@ -46,8 +46,8 @@ func (e elected) text(p *page) {
 
 func electMaster(f *flags) action {
 	which := f.text("broker-id", "b", "", "the new master: its `host:port`, or with -bn its #BID in clusterList")
-	name := f.text("broker-name", "", "", "the broker name, also as -bn; without -b its best slave becomes the master")
-	cluster := f.text("cluster-name", "c", "", "the cluster of that name")
+	name := f.text("broker-name", "", "", "broker `name`, also as -bn; without -b its best slave becomes the master")
+	cluster := f.text("cluster-name", "c", "", "`name` of the broker's cluster")
 	f.ignored("controller-address", "a", noController)
 	return func(ctx context.Context, t *tool) (any, error) {
 		addr, err := findNode(ctx, t, *cluster, *name, *which)

@@ -16,9 +16,9 @@ import (
 
 func exportCommands() []command {
 	return []command{
-		{"exportConfigs", "Write the settings that matter of a cluster's brokers into a file", exportConfigs},
-		{"exportMetadata", "Write topics and consumer groups into a file", exportMetadata},
-		{"exportMetrics", "Write what a cluster has to do into a file", exportMetrics},
+		{"exportConfigs", "Export the main settings of a cluster's brokers to a file", exportConfigs},
+		{"exportMetadata", "Export topics and consumer groups to a file", exportMetadata},
+		{"exportMetrics", "Export the load metrics of a cluster to a file", exportMetrics},
 	}
 }
 
@@ -45,7 +45,7 @@ func export(t *tool, dir, name string, v any) (any, error) {
 // exportDir declares -f, the directory into which an export is written.
 func exportDir(f *flags) *string {
 	dir := filepath.Join(os.TempDir(), "rocketmq", "export")
-	return f.text("file-path", "f", dir, "directory of the file")
+	return f.text("file-path", "f", dir, "output `directory`")
 }
 
 // exportedKeys are the keys of a broker's configuration that determine its promises.
@@ -76,7 +76,7 @@ type clusterScale struct {
 }
 
 func exportConfigs(f *flags) action {
-	cluster := f.need("cluster-name", "c", "the cluster")
+	cluster := f.need("cluster-name", "c", "`name` of the cluster")
 	dir := exportDir(f)
 	return func(ctx context.Context, t *tool) (any, error) {
 		brokers, err := overview.Nodes(ctx, t.admin, *cluster)
@@ -120,11 +120,11 @@ type metadata struct {
 }
 
 func exportMetadata(f *flags) action {
-	to := f.needTarget("of")
+	to := f.needTarget("export from")
 	dir := exportDir(f)
 	onlyTopics := f.flag("topic", "t", "only topics")
 	onlyGroups := f.flag("subscription-group", "g", "only consumer groups")
-	special := f.flag("special-topic", "s", "with retry and dead letter topics")
+	special := f.flag("special-topic", "s", "include retry and dead-letter topics")
 	return func(ctx context.Context, t *tool) (any, error) {
 		addrs, err := to.masters(ctx, t)
 		if err != nil {
@@ -269,7 +269,7 @@ func (f dayFigures) named() map[string]int64 {
 }
 
 func exportMetrics(f *flags) action {
-	cluster := f.need("cluster-name", "c", "the cluster")
+	cluster := f.need("cluster-name", "c", "`name` of the cluster")
 	dir := exportDir(f)
 	return func(ctx context.Context, t *tool) (any, error) {
 		brokers, err := overview.Nodes(ctx, t.admin, *cluster)

@@ -22,7 +22,7 @@ func groupCommands() []command {
 		{"updateSubGroupList", "Create or change the consumer groups in a file", updateSubGroupList},
 		{"deleteSubGroup", "Delete a consumer group", deleteSubGroup},
 		{"getConsumerConfig", "Show the settings of a consumer group", getConsumerConfig},
-		{"setConsumeMode", "Have the members of a consumer group pull or pop a topic", setConsumeMode},
+		{"setConsumeMode", "Set whether a consumer group pulls or pops a topic", setConsumeMode},
 	}
 }
 
@@ -89,21 +89,21 @@ type groupChange struct {
 }
 
 func updateSubGroup(f *flags) action {
-	to := f.needTarget("at")
-	group := f.need("group-name", "g", "name of the consumer group")
-	enable := f.truth("consume-enable", "s", true, "the consumer group may consume")
-	fromMin := f.truth("consume-from-min-enable", "m", false, "it may begin at the oldest message")
-	broadcast := f.truth("consume-broadcast-enable", "d", false, "its members may each get everything")
-	orderly := f.truth("consume-message-orderly", "o", false, "it consumes orderly")
-	queues := f.number("retry-queue-nums", "q", 1, "queues of its retry topic")
+	to := f.needTarget("apply to")
+	group := f.need("group-name", "g", "`name` of the consumer group")
+	enable := f.truth("consume-enable", "s", true, "allow consumption")
+	fromMin := f.truth("consume-from-min-enable", "m", false, "allow a start at the oldest message")
+	broadcast := f.truth("consume-broadcast-enable", "d", false, "allow broadcast consumption")
+	orderly := f.truth("consume-message-orderly", "o", false, "consume in order")
+	queues := f.number("retry-queue-nums", "q", 1, "`number` of queues of the retry topic")
 	times := f.number("retry-max-times", "r", 16,
-		"how often a message comes again; -1: without limit, but never at brokers of Apache")
-	policy := f.text("group-retry-policy", "p", "", `when, as JSON like `+
-		`{"type":"EXPONENTIAL","exponentialRetryPolicy":{"initial":5000,"max":7200000,"multiplier":2}}`)
-	brokerID := f.number("broker-id", "i", 0, "id of the broker to consume from")
-	slowly := f.number("which-broker-when-consume-slowly", "w", 1, "id of the broker to consume from when far behind")
-	notify := f.truth("notify-consumer-ids-changed", "a", true, "tell members when others come and go")
-	attributes := f.attributes("", "attributes to set and remove, like +key=value,-key")
+		"maximum `number` of retries; -1 is unlimited, but none on Apache's brokers")
+	policy := f.text("group-retry-policy", "p", "", "retry backoff as `JSON`, such as "+
+		`{"type": "EXPONENTIAL", "exponentialRetryPolicy": {"initial": 5000, "max": 7200000, "multiplier": 2}}`)
+	brokerID := f.number("broker-id", "i", 0, "`id` of the broker to consume from")
+	slowly := f.number("which-broker-when-consume-slowly", "w", 1, "`id` of the broker to consume from when far behind")
+	notify := f.truth("notify-consumer-ids-changed", "a", true, "notify members when others join or leave")
+	attributes := f.attributes("", "`attributes` to set and remove, such as +key=value,-key")
 
 	return func(ctx context.Context, t *tool) (any, error) {
 		const most = 1 << 16
@@ -188,8 +188,8 @@ func parseAttributes(text string) (map[string]string, error) {
 }
 
 func updateSubGroupList(f *flags) action {
-	to := f.needTarget("at")
-	file := f.need("filename", "f", "file of exportMetadata, or a JSON list of such consumer groups")
+	to := f.needTarget("apply to")
+	file := f.need("filename", "f", "`file` of exportMetadata, or a JSON list of such consumer groups")
 	return func(ctx context.Context, t *tool) (any, error) {
 		names, entries, err := groupSettings.read(t, *file, "subscriptionGroupTable")
 		if err != nil {
@@ -211,12 +211,12 @@ func updateSubGroupList(f *flags) action {
 }
 
 func setConsumeMode(f *flags) action {
-	to := f.needTarget("at")
-	topic := f.need("topic-name", "t", "name of the topic")
-	group := f.need("group-name", "g", "name of the consumer group")
-	mode := f.need("mode", "m", "PULL or POP, for members that leave it to brokers")
+	to := f.needTarget("apply to")
+	topic := f.need("topic-name", "t", "`name` of the topic")
+	group := f.need("group-name", "g", "`name` of the consumer group")
+	mode := f.need("mode", "m", "`mode` of consumers with broker-side rebalancing: PULL or POP")
 	shared := f.number("pop-share-queue-num", "q", -1,
-		"so many other members help each member that pops with its queues; 0 or less: all share all queues")
+		"`number` of other members that share a member's queues; 0 or less shares all")
 	return func(ctx context.Context, t *tool) (any, error) {
 		if int64(int32(*shared)) != *shared {
 			return nil, usage("--pop-share-queue-num=%d: use -1 to %d", *shared, math.MaxInt32)
@@ -246,9 +246,9 @@ func setConsumeMode(f *flags) action {
 }
 
 func deleteSubGroup(f *flags) action {
-	to := f.needTarget("at")
-	group := f.need("group-name", "g", "name of the consumer group")
-	offsets := f.truth("remove-offset", "r", false, "forget how far it came")
+	to := f.needTarget("apply to")
+	group := f.need("group-name", "g", "`name` of the consumer group")
+	offsets := f.truth("remove-offset", "r", false, "also delete its offsets")
 	return func(ctx context.Context, t *tool) (any, error) {
 		// The names become part of a format, and a group may have % in its name.
 		literal := strings.NewReplacer("%", "%%").Replace
@@ -299,7 +299,7 @@ func (l groupList) text(p *page) {
 }
 
 func getConsumerConfig(f *flags) action {
-	group := f.need("group-name", "g", "name of the consumer group")
+	group := f.need("group-name", "g", "`name` of the consumer group")
 	return func(ctx context.Context, t *tool) (any, error) {
 		brokers, err := overview.Nodes(ctx, t.admin, "")
 		if err != nil {

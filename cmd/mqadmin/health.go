@@ -47,8 +47,8 @@ func nodeName(n *health.Node) string {
 }
 
 func clusterHealth(f *flags) action {
-	cluster := f.text("clusterName", "c", "", "check only the brokers of this cluster")
-	forget := f.text("forget", "", "", "first stop expecting a broker that was removed on purpose: its name or address")
+	cluster := f.text("clusterName", "c", "", "check only the brokers of this `cluster`")
+	forget := f.text("forget", "", "", "first forget this decommissioned `broker`, given by name or address")
 	return func(ctx context.Context, t *tool) (any, error) {
 		if *forget != "" {
 			if err := forgetBroker(ctx, t, *forget); err != nil {

@@ -17,8 +17,8 @@ func liteCommands() []command {
 		{"getParentTopicInfo", "Show how many lite topics a topic has, and its consumer groups", getParentTopicInfo},
 		{"getLiteTopicInfo", "Show the messages and subscribers of a lite topic", getLiteTopicInfo},
 		{"getLiteClientInfo", "Show the lite topics of a consumer", getLiteClientInfo},
-		{"getLiteGroupInfo", "Show how far a consumer group is behind in its lite topics", getLiteGroupInfo},
-		{"triggerLiteDispatch", "Have the members of a consumer group recheck all their lite topics", triggerLiteDispatch},
+		{"getLiteGroupInfo", "Show the lag of a consumer group in its lite topics", getLiteGroupInfo},
+		{"triggerLiteDispatch", "Trigger a new dispatch of all lite topics to a consumer group", triggerLiteDispatch},
 	}
 }
 
@@ -105,11 +105,11 @@ func askParent[T any](
 
 // parentFlag declares -p, the topic that contains the lite topics.
 func parentFlag(f *flags) *string {
-	return f.need("parent-topic", "p", "name of the topic of the type LITE")
+	return f.need("parent-topic", "p", "`name` of the topic of the type LITE")
 }
 
 func getBrokerLiteInfo(f *flags) action {
-	to := f.needTarget("ask")
+	to := f.needTarget("query")
 	detail := f.flag("show-detail", "d", "also the parent topics and their consumer groups")
 	return func(ctx context.Context, t *tool) (any, error) {
 		brokers, err := to.masters(ctx, t)
@@ -157,8 +157,8 @@ func getParentTopicInfo(f *flags) action {
 
 func getLiteTopicInfo(f *flags) action {
 	topic := parentFlag(f)
-	name := f.need("lite-topic", "l", "name of the lite topic")
-	clients := f.flag("show-client-id", "s", "the subscribers, not their number")
+	name := f.need("lite-topic", "l", "`name` of the lite topic")
+	clients := f.flag("show-client-id", "s", "list the subscribers instead of counting them")
 	return func(ctx context.Context, t *tool) (any, error) {
 		header := protocol.LiteTopicHeader{ParentTopic: *topic, LiteTopic: *name}
 		const titles = "#Min Offset,#Max Offset,#Last Updated,#Subscribers"
@@ -185,8 +185,8 @@ func getLiteTopicInfo(f *flags) action {
 
 func getLiteClientInfo(f *flags) action {
 	topic := parentFlag(f)
-	group := f.need("group", "g", "name of the consumer group")
-	id := f.need("client-id", "c", "id of the consumer, see consumerConnection")
+	group := f.need("group", "g", "`name` of the consumer group")
+	id := f.need("client-id", "c", "`id` of the consumer, see consumerConnection")
 	detail := f.flag("show-detail", "s", "also the names of up to 1000 lite topics")
 	return func(ctx context.Context, t *tool) (any, error) {
 		header := protocol.LiteClientHeader{
@@ -216,9 +216,9 @@ func getLiteClientInfo(f *flags) action {
 
 func getLiteGroupInfo(f *flags) action {
 	topic := parentFlag(f)
-	group := f.need("group", "g", "name of the consumer group")
-	name := f.text("lite-topic", "l", "", "one lite topic, instead of all that the consumer group subscribes to")
-	top := f.Int32P("top-k", "k", 10, "so many lite topics with the largest lag, of each broker")
+	group := f.need("group", "g", "`name` of the consumer group")
+	name := f.text("lite-topic", "l", "", "only this lite `topic` (default all that the consumer group subscribes to)")
+	top := f.Int32P("top-k", "k", 10, "`number` of lite topics with the largest lag, per broker")
 	return func(ctx context.Context, t *tool) (any, error) {
 		header := protocol.LiteGroupHeader{
 			Group:     *group,
@@ -244,9 +244,9 @@ func getLiteGroupInfo(f *flags) action {
 
 func triggerLiteDispatch(f *flags) action {
 	topic := parentFlag(f)
-	group := f.need("group", "g", "name of the consumer group")
-	id := f.text("client-id", "c", "", "one consumer, at brokers of Apache")
-	broker := f.text("broker-name", "b", "", "one broker")
+	group := f.need("group", "g", "`name` of the consumer group")
+	id := f.text("client-id", "c", "", "on Apache's brokers: only the consumer with this `id`")
+	broker := f.text("broker-name", "b", "", "only this `broker`")
 	return func(ctx context.Context, t *tool) (any, error) {
 		masters := func(ctx context.Context, t *tool) ([]string, error) {
 			return mastersOf(ctx, t, *topic, *broker)

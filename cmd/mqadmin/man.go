@@ -81,6 +81,10 @@ func manPage(name string, cmd *cobra.Command) string {
 		})
 	}
 
+	if cmd.Example != "" {
+		line(".SH EXAMPLES\n.nf\n%s\n.fi", roff(cmd.Example))
+	}
+
 	// Every command has a page of its own, so link to the parent and to the subcommands.
 	var related []string
 	if cmd.HasParent() {

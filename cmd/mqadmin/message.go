@@ -20,15 +20,15 @@ import (
 
 func messageCommands() []command {
 	return []command{
-		{"queryMsgById", "Find messages by either kind of id", queryMsgByID},
+		{"queryMsgById", "Find messages by offset message id or unique key", queryMsgByID},
 		{"queryMsgByKey", "Find messages by a key", queryMsgByKey},
-		{"queryMsgByUniqueKey", "Find a message by the id that its producer gave it", queryMsgByUniqueKey},
+		{"queryMsgByUniqueKey", "Find a message by its unique key, the id from its producer", queryMsgByUniqueKey},
 		{"queryMsgByOffset", "Show the message at an offset of a queue", queryMsgByOffset},
-		{"queryMsgTraceById", "Show when a message was sent and consumed, where clients trace", queryMsgTraceByID},
+		{"queryMsgTraceById", "Show the trace of a message, if its clients have tracing enabled", queryMsgTraceByID},
 		{"queryCq", "Show entries of a consume queue", queryCq},
-		{"resendDeadLetters", "Send the dead letters of a consumer group to it again", resendDeadLetters},
-		{"resumeCheckHalfMessage", "Have transactions checked again that were given up", resumeCheck},
-		{"DecodeMessageId", "Say where the message with an offset id is", decodeMessageID},
+		{"resendDeadLetters", "Redeliver the dead letters of a consumer group", resendDeadLetters},
+		{"resumeCheckHalfMessage", "Resume the checks of transactions that reached the check limit", resumeCheck},
+		{"DecodeMessageId", "Print the broker address and log position in an offset message id", decodeMessageID},
 	}
 }
 
@@ -166,7 +166,7 @@ func (f *found) text(p *page) {
 // bodyFormat declares -f, with which stock tools print a body in a charset.
 func bodyFormat(f *flags) *string {
 	return f.text("body-format", "f", "",
-		"print the body, which is in this charset, like UTF-8 or GBK, instead of writing it into a file")
+		"print the body in this `charset`, such as UTF-8, instead of saving it to a file")
 }
 
 // describe gathers the details of a message: the progress of its groups, and its body in a file.
@@ -213,11 +213,11 @@ func saveBody(m *client.MessageExt) (string, error) {
 }
 
 func queryMsgByID(f *flags) action {
-	topic := f.text("topic", "t", "", "its topic; not needed for an id that a broker gave")
-	ids := f.need("msg-id", "i", "the id; several with commas")
-	group := f.text("consumer-group", "g", "", "with -d: have a member of this consumer group consume it now")
-	member := f.text("client-id", "d", "", "the member's client id")
-	resend := f.truth("send-message", "s", false, "send it once more, a dead letter to its consumer group alone")
+	topic := f.text("topic", "t", "", "`name` of the topic; not needed for an offset message id")
+	ids := f.need("msg-id", "i", "message `ids`, comma-separated")
+	group := f.text("consumer-group", "g", "", "with -d: deliver the message now to a member of this consumer `group`")
+	member := f.text("client-id", "d", "", "with -g: client `id` of the member")
+	resend := f.truth("send-message", "s", false, "resend the message; a dead letter goes only to its consumer group")
 	format := bodyFormat(f)
 	f.ignored("unit-name", "u", "the address in the id is enough")
 	f.ignored("cluster", "c", "the address in the id is enough")
@@ -317,13 +317,13 @@ func sendAgain(ctx context.Context, t *tool, m *client.MessageExt) (any, error) 
 }
 
 func queryMsgByUniqueKey(f *flags) action {
-	topic := f.need("topic", "t", "its topic")
-	id := f.need("msg-id", "i", "the id that the producer gave it")
-	all := f.flag("show-all", "a", "all copies, not only the last one")
-	group := f.text("consumer-group", "g", "", "with -d: have a member of this consumer group consume it now")
-	member := f.text("client-id", "d", "", "the member's client id")
-	f.ignored("start-time", "s", "the id says when the message was made")
-	f.ignored("end-time", "e", "the id says when the message was made")
+	topic := f.need("topic", "t", "`name` of the topic")
+	id := f.need("msg-id", "i", "message `id` from the producer")
+	all := f.flag("show-all", "a", "show all copies, not only the last one")
+	group := f.text("consumer-group", "g", "", "with -d: deliver the message now to a member of this consumer `group`")
+	member := f.text("client-id", "d", "", "with -g: client `id` of the member")
+	f.ignored("start-time", "s", "the id contains the creation time")
+	f.ignored("end-time", "e", "the id contains the creation time")
 	f.ignored("cluster", "c", "a topic's brokers are found by its name")
 
 	return func(ctx context.Context, t *tool) (any, error) {
@@ -374,7 +374,7 @@ type keySearch struct {
 func newKeySearch(f *flags, short string) keySearch {
 	return keySearch{
 		span:  newSpan(f, "b"),
-		limit: f.number("max-num", short, 64, "at most so many from each broker"),
+		limit: f.number("max-num", short, 64, "maximum `number` of messages per broker"),
 	}
 }
 
@@ -405,11 +405,11 @@ func (s keySearch) find(
 }
 
 func queryMsgByKey(f *flags) action {
-	topic := f.need("topic", "t", "the topic")
-	key := f.need("msg-key", "k", "the key")
+	topic := f.need("topic", "t", "`name` of the topic")
+	key := f.need("msg-key", "k", "message `key`")
 	search := newKeySearch(f, "m")
-	keyType := f.text("key-type", "p", "K", "accepted: K, keys")
-	f.ignored("last-key", "l", "everything comes at once, see -m")
+	keyType := f.text("key-type", "p", "K", "key `type`: only K, message keys")
+	f.ignored("last-key", "l", "results are not paged, see -m")
 	f.ignored("cluster", "c", "a topic's brokers are found by its name")
 	return func(ctx context.Context, t *tool) (any, error) {
 		if *keyType != "K" {
@@ -435,10 +435,10 @@ func queryMsgByKey(f *flags) action {
 }
 
 func queryMsgByOffset(f *flags) action {
-	topic := f.need("topic", "t", "the topic")
-	broker := f.need("broker-name", "b", "name of the broker")
+	topic := f.need("topic", "t", "`name` of the topic")
+	broker := f.need("broker-name", "b", "`name` of the broker")
 	queue := f.needQueue("queue-id", "i")
-	offset := f.needNumber("offset", "o", "offset in the queue")
+	offset := f.needNumber("offset", "o", "`offset` in the queue")
 	format := bodyFormat(f)
 	return func(ctx context.Context, t *tool) (any, error) {
 		q := client.MessageQueue{
@@ -481,12 +481,12 @@ func (v *cqView) text(p *page) {
 }
 
 func queryCq(f *flags) action {
-	topic := f.need("topic", "t", "the topic")
+	topic := f.need("topic", "t", "`name` of the topic")
 	queue := f.needQueue("queue", "q")
-	index := f.needNumber("index", "i", "first entry")
-	count := f.Int32P("count", "c", 10, "how many entries")
+	index := f.needNumber("index", "i", "queue `offset` of the first entry")
+	count := f.Int32P("count", "c", 10, "`number` of entries")
 	addr := f.address("broker", "the broker's `host:port` (default: one that has the topic)")
-	group := f.text("consumer", "g", "", "say whether they match this consumer group's subscription")
+	group := f.text("consumer", "g", "", "show whether each entry matches the subscription of this consumer `group`")
 	return func(ctx context.Context, t *tool) (any, error) {
 		// Without -b, use the first master by name, so that repeated calls show the same queue.
 		if *addr == "" {
@@ -523,7 +523,7 @@ type place struct {
 }
 
 func decodeMessageID(f *flags) action {
-	ids := f.need("message-id", "i", "the offset id; several with commas")
+	ids := f.need("message-id", "i", "offset message `ids`, comma-separated")
 	return func(context.Context, *tool) (any, error) {
 		out := []place{}
 		r := &report{}
@@ -544,8 +544,8 @@ func decodeMessageID(f *flags) action {
 
 func resumeCheck(f *flags) action {
 	ids := f.need("message-id", "i",
-		"the offset id of the message in TRANS_CHECK_MAX_TIME_TOPIC; several with commas")
-	f.ignored("topic", "t", "the id says where the message is")
+		"offset message `ids` in TRANS_CHECK_MAX_TIME_TOPIC, comma-separated")
+	f.ignored("topic", "t", "the id contains the location")
 	return func(ctx context.Context, t *tool) (any, error) {
 		r := &report{}
 		resumed := []string{}

@@ -15,7 +15,7 @@ import (
 
 func monitorCommands() []command {
 	return []command{
-		{"startMonitoring", "Watch all consumer groups and report trouble until it is ended", startMonitoring},
+		{"startMonitoring", "Monitor all consumer groups for lag and failures", startMonitoring},
 	}
 }
 
@@ -35,12 +35,12 @@ type limits struct {
 }
 
 func startMonitoring(f *flags) action {
-	interval := f.number("interval", "", 60, "seconds between rounds")
-	rounds := f.number("rounds", "", 0, "end after so many rounds (default: never)")
-	undone := f.number("undone", "", 100_000, "report consumer groups that are more messages behind")
+	interval := f.number("interval", "", 60, "`seconds` between rounds")
+	rounds := f.number("rounds", "", 0, "exit after this `number` of rounds (default unlimited)")
+	undone := f.number("undone", "", 100_000, "report consumer groups with a lag above this many `messages`")
 	delay := f.number("delay", "", 60_000,
-		"report consumer groups whose oldest unconsumed message has waited more milliseconds")
-	failed := f.number("failed", "", 20, "report members at which more messages failed")
+		"report consumer groups whose oldest unconsumed message is older than this many `milliseconds`")
+	failed := f.number("failed", "", 20, "report members with more than this `number` of failed messages")
 	return func(ctx context.Context, t *tool) (any, error) {
 		if *interval < 1 {
 			return nil, usage("--interval=%d: use at least 1", *interval)

@@ -18,11 +18,11 @@ func namesrvCommands() []command {
 	return []command{
 		{"getNamesrvConfig", "Show the configuration of the name servers", getNamesrvConfig},
 		{"updateNamesrvConfig", "Change a key of the configuration of the name servers", updateNamesrvConfig},
-		{"updateKvConfig", "Store a value with the name servers", updateKvConfig},
-		{"deleteKvConfig", "Remove a value from the name servers", deleteKvConfig},
-		{"wipeWritePerm", "Take a broker out of the routes that producers see, until addWritePerm",
+		{"updateKvConfig", "Store a key-value pair on the name servers", updateKvConfig},
+		{"deleteKvConfig", "Delete a key-value pair from the name servers", deleteKvConfig},
+		{"wipeWritePerm", "Remove the write permission of a broker from the routes",
 			perm("wipe", (*client.Admin).WipeWritePerm)},
-		{"addWritePerm", "Put a broker back into the routes that producers see",
+		{"addWritePerm", "Restore the write permission of a broker in the routes",
 			perm("add", (*client.Admin).AddWritePerm)},
 	}
 }
@@ -47,8 +47,8 @@ func getNamesrvConfig(*flags) action {
 }
 
 func updateNamesrvConfig(f *flags) action {
-	key := f.need("key", "k", "name of the key")
-	value := f.need("value", "v", "its new value")
+	key := f.need("key", "k", "`name` of the key")
+	value := f.need("value", "v", "new `value` of the key")
 	return func(ctx context.Context, t *tool) (any, error) {
 		change := map[string]string{*key: *value}
 		if err := t.admin.UpdateNameServerConfig(ctx, change); err != nil {
@@ -61,9 +61,9 @@ func updateNamesrvConfig(f *flags) action {
 }
 
 func updateKvConfig(f *flags) action {
-	namespace := f.need("namespace", "s", "namespace of the key")
-	key := f.need("key", "k", "name of the key")
-	value := f.need("value", "v", "its value")
+	namespace := f.need("namespace", "s", "`namespace` of the key")
+	key := f.need("key", "k", "`name` of the key")
+	value := f.need("value", "v", "`value` of the key")
 	return func(ctx context.Context, t *tool) (any, error) {
 		if err := t.admin.PutKV(ctx, *namespace, *key, *value); err != nil {
 			return nil, err
@@ -78,8 +78,8 @@ func updateKvConfig(f *flags) action {
 }
 
 func deleteKvConfig(f *flags) action {
-	namespace := f.need("namespace", "s", "namespace of the key")
-	key := f.need("key", "k", "name of the key")
+	namespace := f.need("namespace", "s", "`namespace` of the key")
+	key := f.need("key", "k", "`name` of the key")
 	return func(ctx context.Context, t *tool) (any, error) {
 		if err := t.admin.DeleteKV(ctx, *namespace, *key); err != nil {
 			return nil, err
@@ -95,7 +95,7 @@ type permCall func(*client.Admin, context.Context, string) (map[string]int, erro
 
 // permAction changes the permission of a broker at the name servers.
 func permAction(f *flags, verb string, call permCall) action {
-	name := f.need("broker-name", "b", "name of the broker")
+	name := f.need("broker-name", "b", "`name` of the broker")
 	return func(ctx context.Context, t *tool) (any, error) {
 		if verb == "add" {
 			if err := overview.MayWrite(ctx, t.admin, *name); err != nil {

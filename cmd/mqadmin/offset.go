@@ -14,12 +14,12 @@ import (
 
 func offsetCommands() []command {
 	return []command{
-		{"resetOffsetByTime", "Move a consumer group to the messages stored from a time on", resetOffsetByTime},
-		{"resetOffsetByTimeOld", "The same by writing its offsets from here, for consumer groups that are offline",
+		{"resetOffsetByTime", "Reset the offsets of a consumer group to a point in time", resetOffsetByTime},
+		{"resetOffsetByTimeOld", "Reset the offsets of an offline consumer group to a point in time",
 			resetOffsetByTimeOld},
-		{"skipAccumulatedMessage", "Move a consumer group to the end", skipAccumulatedMessage},
-		{"cloneGroupOffset", "Have one consumer group resume where another one is", cloneGroupOffset},
-		{"getConsumerStatus", "Ask the members of a consumer group for their offsets", getConsumerStatus},
+		{"skipAccumulatedMessage", "Skip the backlog of a consumer group", skipAccumulatedMessage},
+		{"cloneGroupOffset", "Copy the offsets of one consumer group to another", cloneGroupOffset},
+		{"getConsumerStatus", "Show the offsets that the members of a consumer group report", getConsumerStatus},
 	}
 }
 
@@ -72,13 +72,13 @@ func resetResult(
 }
 
 func resetOffsetByTime(f *flags) action {
-	group := f.need("group", "g", "the consumer group")
-	topic := f.need("topic", "t", "the topic")
-	at := f.need("timestamp", "s", "now, -1 for the end, milliseconds since 1970, or like 2026-01-31#23:59:59:000")
-	force := f.truth("force", "f", true, "also where that is forwards")
-	queue := f.Int32P("queue", "q", -1, "only this queue, of the broker -b")
+	group := f.need("group", "g", "`name` of the consumer group")
+	topic := f.need("topic", "t", "`name` of the topic")
+	at := f.need("timestamp", "s", "`time`: now, -1 for the end, milliseconds since 1970, or like 2026-01-31#23:59:59:000")
+	force := f.truth("force", "f", true, "also move offsets forward, which skips messages")
+	queue := f.Int32P("queue", "q", -1, "with -b: only this `queue`")
 	broker := f.address("broker", "with -q: `host:port` of its broker")
-	offset := f.number("offset", "o", -1, "with -q: this offset instead of a time")
+	offset := f.number("offset", "o", -1, "with -q: this `offset` instead of a time")
 	f.ignored("cluster", "c", "a topic's brokers are found by its name")
 	return func(ctx context.Context, t *tool) (any, error) {
 		when, err := resetTime(*at)
@@ -179,10 +179,10 @@ type rollbackRow struct {
 }
 
 func resetOffsetByTimeOld(f *flags) action {
-	group := f.need("group", "g", "the consumer group")
-	topic := f.need("topic", "t", "the topic")
-	at := f.need("timestamp", "s", "now, -1 for the end, milliseconds since 1970, or like 2026-01-31#23:59:59:000")
-	force := f.truth("force", "f", true, "also where that is forwards")
+	group := f.need("group", "g", "`name` of the consumer group")
+	topic := f.need("topic", "t", "`name` of the topic")
+	at := f.need("timestamp", "s", "`time`: now, -1 for the end, milliseconds since 1970, or like 2026-01-31#23:59:59:000")
+	force := f.truth("force", "f", true, "also move offsets forward, which skips messages")
 	return func(ctx context.Context, t *tool) (any, error) {
 		when, err := resetTime(*at)
 		if err != nil {
@@ -230,9 +230,9 @@ func resetOffsetByTimeOld(f *flags) action {
 }
 
 func skipAccumulatedMessage(f *flags) action {
-	group := f.need("group", "g", "the consumer group")
-	topic := f.need("topic", "t", "the topic")
-	f.truth("force", "f", true, "accepted: the end is always forwards")
+	group := f.need("group", "g", "`name` of the consumer group")
+	topic := f.need("topic", "t", "`name` of the topic")
+	f.truth("force", "f", true, "ignored: offsets always move forward")
 	f.ignored("cluster", "c", "a topic's brokers are found by its name")
 	return func(ctx context.Context, t *tool) (any, error) {
 		moved, err := t.admin.ResetOffsets(ctx, *topic, *group, time.Time{}, true)
@@ -241,10 +241,10 @@ func skipAccumulatedMessage(f *flags) action {
 }
 
 func cloneGroupOffset(f *flags) action {
-	from := f.need("src-group", "s", "the consumer group that is ahead")
+	from := f.need("src-group", "s", "consumer `group` to copy from")
 	to := f.need("dest-group", "d",
-		"the consumer group that is to follow; it must exist, and at brokers of Apache not consume now")
-	topic := f.need("topic", "t", "the topic")
+		"consumer `group` to copy to; it must exist, and on Apache's brokers be offline")
+	topic := f.need("topic", "t", "`name` of the topic")
 	f.ignored("offline", "o", "offsets are read from and written to the brokers in any case")
 	return func(ctx context.Context, t *tool) (any, error) {
 		if err := t.admin.CloneOffsets(ctx, *from, *to, *topic); err != nil {
@@ -269,9 +269,9 @@ type statusRow struct {
 }
 
 func getConsumerStatus(f *flags) action {
-	group := f.need("group", "g", "the consumer group")
-	topic := f.need("topic", "t", "the topic")
-	id := f.text("origin-client-id", "i", "", "only this member")
+	group := f.need("group", "g", "`name` of the consumer group")
+	topic := f.need("topic", "t", "`name` of the topic")
+	id := f.text("origin-client-id", "i", "", "only the member with this client `id`")
 	return func(ctx context.Context, t *tool) (any, error) {
 		status, err := t.admin.ConsumerStatus(ctx, *topic, *group, *id)
 		if err != nil && !errors.Is(err, client.ErrNotOnline) {

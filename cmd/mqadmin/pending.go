@@ -43,12 +43,12 @@ func (b *pendingAt) text(p *page) {
 }
 
 func pendingMessages(f *flags) action {
-	broker := f.need("broker", "b", "name of the broker, or the address of its master")
-	topic := f.text("topic", "t", "", "count only the messages of this topic")
-	ignore := f.text("ignore", "", "", "kinds that do not affect the exit code, like dead,untracked")
-	wait := f.Duration("wait", 0, "wait this long at most until nothing is pending and producers have left")
-	idle := f.Duration("idle", routeLifetime, "with --wait: the time without a new message after which producers have left")
-	timeout := f.Duration("timeout", countTime, "time for one count; the rest is reported as unknown")
+	broker := f.need("broker", "b", "`name` of the broker, or the address of its master")
+	topic := f.text("topic", "t", "", "count only the messages of this `topic`")
+	ignore := f.text("ignore", "", "", "`kinds` that do not affect the exit code, such as dead,untracked")
+	wait := f.Duration("wait", 0, "maximum `time` to wait until nothing is pending and producers have left")
+	idle := f.Duration("idle", routeLifetime, "with --wait: `time` without a new message after which producers count as gone")
+	timeout := f.Duration("timeout", countTime, "`time` limit for one count; the rest is reported as unknown")
 	return func(ctx context.Context, t *tool) (any, error) {
 		q := pendingQuery{broker: *broker, timeout: *timeout}
 		if f.Changed("topic") {

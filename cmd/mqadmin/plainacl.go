@@ -99,8 +99,8 @@ func (i *imported) text(p *page) {
 }
 
 func importACL(f *flags) action {
-	to := f.needTarget("at")
-	name := f.need("filename", "f", "the plain_acl.yml")
+	to := f.needTarget("apply to")
+	name := f.need("filename", "f", "plain_acl.yml `file` to import")
 	return func(ctx context.Context, t *tool) (any, error) {
 		old, err := readPlainACL(*name)
 		if err != nil {

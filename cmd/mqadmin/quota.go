@@ -16,7 +16,7 @@ import (
 
 func quotaCommands() []command {
 	return []command{
-		{"quotaList", "List the quotas of topics, consumer groups and users, and show who is limited", quotaList},
+		{"quotaList", "List quotas and throttling of topics, consumer groups and users", quotaList},
 	}
 }
 
@@ -48,7 +48,7 @@ func limitText(rate int64) string {
 }
 
 func quotaList(f *flags) action {
-	cluster := f.text("cluster-name", "c", "", "only the brokers of this cluster (default: of all)")
+	cluster := f.text("cluster-name", "c", "", "only the brokers of this `cluster` (default all)")
 	limited := f.flag("limited", "l", "only quotas that have delayed or rejected a request in the last 10 s")
 	return func(ctx context.Context, t *tool) (any, error) {
 		nodes, err := overview.Nodes(ctx, t.admin, *cluster)

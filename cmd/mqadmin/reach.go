@@ -21,7 +21,7 @@ type reach struct {
 
 func (a *reach) flags(fl *pflag.FlagSet) {
 	fl.StringVar(&a.keys, "credentials", "", credentials.Usage)
-	fl.BoolVar(&a.tls, "tls", false, "use TLS; without a CA in --tls-config-file any server is believed")
+	fl.BoolVar(&a.tls, "tls", false, "use TLS; without a CA in --tls-config-file the server is not verified")
 	fl.StringVar(&a.tlsFile, "tls-config-file", "",
 		"use TLS, with the keys tls.client.* of this `file` "+
 			"(default with --tls: /etc/rocketmq/tls.properties, if it is there)")

@@ -16,7 +16,7 @@ func readCommands() []command {
 	return []command{
 		{"printMsg", "Print the messages of a topic", printMsg},
 		{"printMsgByQueue", "Print the messages of one queue, or count their tags", printMsgByQueue},
-		{"consumeMessage", "Print messages without moving any consumer group", consumeMessage},
+		{"consumeMessage", "Print messages without committing offsets", consumeMessage},
 	}
 }
 
@@ -27,8 +27,8 @@ type span struct{ begin, end *string }
 func newSpan(f *flags, beginLetter string) span {
 	return span{
 		begin: f.text("begin-timestamp", beginLetter, "",
-			"stored not before: now, milliseconds since 1970, or like 2026-01-31#23:59:59:000"),
-		end: f.text("end-timestamp", "e", "", "stored not after, likewise"),
+			"earliest store `time`: now, milliseconds since 1970, or like 2026-01-31#23:59:59:000"),
+		end: f.text("end-timestamp", "e", "", "latest store `time`, in the same formats"),
 	}
 }
 
@@ -130,11 +130,11 @@ func queueText(q client.MessageQueue) string {
 }
 
 func printMsg(f *flags) action {
-	topic := f.need("topic", "t", "the topic")
-	name := f.text("charset-name", "c", "UTF-8", "charset of the bodies, like GBK")
-	expression := f.text("sub-expression", "s", "*", "only these tags, like 'TagA || TagB'")
+	topic := f.need("topic", "t", "`name` of the topic")
+	name := f.text("charset-name", "c", "UTF-8", "`charset` of the bodies, such as GBK")
+	expression := f.text("sub-expression", "s", "*", "only these `tags`, such as 'TagA || TagB'")
 	when := newSpan(f, "b")
-	body := f.truth("print-body", "d", true, "with bodies")
+	body := f.truth("print-body", "d", true, "print the message bodies")
 	f.ignored("lmq-parent-topic", "l", "a topic's brokers are found by its name")
 
 	return func(ctx context.Context, t *tool) (any, error) {
@@ -169,14 +169,14 @@ func printMsg(f *flags) action {
 }
 
 func printMsgByQueue(f *flags) action {
-	topic := f.need("topic", "t", "the topic")
-	broker := f.need("broker-name", "a", "name of the broker")
+	topic := f.need("topic", "t", "`name` of the topic")
+	broker := f.need("broker-name", "a", "`name` of the broker")
 	queue := f.needQueue("queue-id", "i")
-	name := f.text("charset-name", "c", "UTF-8", "charset of the bodies, like GBK")
-	expression := f.text("sub-expression", "s", "*", "only these tags, like 'TagA || TagB'")
+	name := f.text("charset-name", "c", "UTF-8", "`charset` of the bodies, such as GBK")
+	expression := f.text("sub-expression", "s", "*", "only these `tags`, such as 'TagA || TagB'")
 	when := newSpan(f, "b")
 	show := f.truth("print-msg", "p", false, "print the messages")
-	body := f.truth("print-body", "d", false, "with bodies")
+	body := f.truth("print-body", "d", false, "print the message bodies")
 	calculate := f.truth("calculate", "f", false, "count messages by tag")
 
 	return func(ctx context.Context, t *tool) (any, error) {
@@ -225,11 +225,11 @@ func printMsgByQueue(f *flags) action {
 }
 
 func consumeMessage(f *flags) action {
-	topic := f.need("topic", "t", "the topic")
-	broker := f.text("broker-name", "b", "", "only this broker")
-	queue := f.Int32P("queue-id", "i", -1, "with -b: only this queue")
-	offset := f.number("offset", "o", -1, "with -i: from this offset on")
-	limit := f.number("message-number", "c", 128, "at most so many messages")
+	topic := f.need("topic", "t", "`name` of the topic")
+	broker := f.text("broker-name", "b", "", "only this `broker`")
+	queue := f.Int32P("queue-id", "i", -1, "with -b: only this `queue`")
+	offset := f.number("offset", "o", -1, "with -i: start at this `offset`")
+	limit := f.number("message-number", "c", 128, "maximum `number` of messages")
 	when := newSpan(f, "s")
 	f.ignored("consumer-group", "g", "nothing is committed for any consumer group")
 

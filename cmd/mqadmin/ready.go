@@ -20,18 +20,17 @@ func newReadyCmd(stdout io.Writer) *cobra.Command {
 	var wait time.Duration
 	c := &cobra.Command{
 		Use:   "ready",
-		Short: "Tell whether the brokers and name servers of this host can take work",
-		Long: "Tell whether the brokers and name servers of this host can take work. " +
-			"They are found by their pid files in ROCKETMQ_HOME/run and asked for /readyz. " +
-			"Exit code 0: all of them can.\n\n" +
-			"Right after a start use --wait: " +
-			"the command then waits until a broker, and all others that have been started, can take work.",
+		Short: "Check whether the brokers and name servers of this host are ready",
+		Long: `Check whether the brokers and name servers of this host are ready; exit 0 if all are.
+
+The command finds them by their pid files in ROCKETMQ_HOME/run, and queries /readyz.
+Right after a start, use --wait: it waits until a broker and all other started servers are ready.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return awaitReadiness(cmd.Context(), os.Getenv("ROCKETMQ_HOME"), wait, stdout)
 		},
 	}
-	c.Flags().DurationVar(&wait, "wait", 0, "wait up to this long for a start, such as 1m")
+	c.Flags().DurationVar(&wait, "wait", 0, "maximum `time` to wait for a start, such as 1m")
 	return c
 }
 

@@ -48,14 +48,15 @@ func newReplayCmd(stdout io.Writer, f *storeFlags) *cobra.Command {
 	var yes, all bool
 	cmd := &cobra.Command{
 		Use:   "replay DIR",
-		Short: "Send the messages again that were truncated from a store's log, or all that are in it",
-		Long: `Send the messages again that were truncated from a store's log, or with --all those that are in it.
+		Short: "Resend the messages that were truncated from a store's log, or all of its messages",
+		Long: `Resend the messages that were truncated from a store's log, or with --all those that are in it.
 
-DIR is a store, its rmq/broken, or one file in there; the broker may run. With --all it is a store, whose messages go to a
-cluster that runs. Consumers get them all, also those that they have consumed: 'store convert' keeps their offsets.
+DIR is a store, its rmq/broken, or one file in there; the broker may run. With --all it is a store,
+whose messages go to a cluster that runs. Consumers get them all, also those that they have
+consumed: 'store convert' keeps their offsets.
 
-The command says what it would send to which topics, and asks. A message whose unique key the cluster still finds is left out, so an
-interrupted replay can be started again.`,
+The command lists the topics that it would send to, and asks for confirmation. A message whose
+unique key the cluster still finds is left out, so an interrupted replay can be started again.`,
 		Args: oneDir,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			opt, err := f.options(args[0])
@@ -96,11 +97,11 @@ interrupted replay can be started again.`,
 
 	fl := cmd.Flags()
 	fl.StringVarP(&namesrv, "namesrv-addr", "n", "",
-		"name servers, `host:port;host:port` (default $NAMESRV_ADDR, else "+defaultNamesrv+")")
+		"`addresses` of name servers, as host:port;host:port (default $NAMESRV_ADDR, else "+defaultNamesrv+")")
 	at.flags(fl)
-	fl.StringSliceVarP(&topics, "topic", "t", nil, "only messages to this topic; several with commas")
-	fl.BoolVar(&all, "all", false, "the messages that are in the log, not those that were truncated from it")
-	fl.BoolVar(&yes, "yes", false, "do not ask")
+	fl.StringSliceVarP(&topics, "topic", "t", nil, "only messages of these `topics`, comma-separated")
+	fl.BoolVar(&all, "all", false, "send the messages in the log instead of the truncated ones")
+	fl.BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return cmd
 }
 

@@ -15,13 +15,13 @@ import (
 
 func replicaCommands() []command {
 	return []command{
-		{"getBrokerEpoch", "Show which epochs have written the log of brokers", getBrokerEpoch},
-		{"raftStatus", "Show who leads a raft group and how far its members are", raftStatus},
+		{"getBrokerEpoch", "Show the leader epochs in the log of brokers", getBrokerEpoch},
+		{"raftStatus", "Show the leader of a raft group and the progress of its members", raftStatus},
 		{"raftPeer", "Add, promote or remove a member of a raft group", raftPeer},
-		{"transferLeader", "Make another member of a raft group, or a slave, the leader", transferLeader},
+		{"transferLeader", "Transfer leadership to another raft member or to a slave", transferLeader},
 		{"electMaster", "Switch over from a running master to its slave, without loss", electMaster},
-		{"getSyncStateSet", "Show masters, their in-sync slaves and the state of automatic failover", getSyncStateSet},
-		{"promote", "Make a slave the master of its name", promote},
+		{"getSyncStateSet", "Show masters, their in-sync slaves and the failover state", getSyncStateSet},
+		{"promote", "Promote a slave to master", promote},
 	}
 }
 
@@ -51,9 +51,9 @@ func (l epochLists) text(p *page) {
 }
 
 func getBrokerEpoch(f *flags) action {
-	name := f.text("broker-name", "b", "", "only brokers of this name")
-	cluster := f.text("cluster-name", "c", "", "only this cluster")
-	interval := f.number("interval", "i", 0, "show it again every so many seconds")
+	name := f.text("broker-name", "b", "", "only brokers of this `name`")
+	cluster := f.text("cluster-name", "c", "", "only this `cluster`")
+	interval := f.number("interval", "i", 0, "repeat at this interval in `seconds`")
 	return func(ctx context.Context, t *tool) (any, error) {
 		return every(ctx, t, *interval, func() (any, error) {
 			brokers, err := overview.Nodes(ctx, t.admin, *cluster)
@@ -144,8 +144,8 @@ func askNode(ctx context.Context, t *tool, addr string) (replication.Status, err
 }
 
 func raftStatus(f *flags) action {
-	addr := f.address("broker-addr", "ask the broker at this `host:port` only")
-	cluster := f.text("cluster-name", "c", "", "only this cluster")
+	addr := f.address("broker-addr", "query only the broker at this `host:port`")
+	cluster := f.text("cluster-name", "c", "", "only this `cluster`")
 	return func(ctx context.Context, t *tool) (any, error) {
 		addrs, err := nodesOf(ctx, t, *addr, *cluster)
 		if err != nil {
@@ -199,8 +199,8 @@ func (d changedAt) text(p *page) {
 }
 
 func transferLeader(f *flags) action {
-	addr := f.needAddress("broker-addr", "any node of the broker name, a `host:port`")
-	peer := f.text("peer", "p", "", "the member that shall lead, n0 for instance, or a slave's address; else who is furthest")
+	addr := f.needAddress("broker-addr", "`host:port` of any node with the broker name")
+	peer := f.text("peer", "p", "", "`id` of the new leader, such as n0, or a slave's address (default the most up to date)")
 	return func(ctx context.Context, t *tool) (any, error) {
 		leader, err := leaderOf(ctx, t, *addr)
 		if err != nil {
@@ -215,9 +215,9 @@ func transferLeader(f *flags) action {
 
 func raftPeer(f *flags) action {
 	do := f.choice("add", "promote", "remove")
-	addr := f.needAddress("broker-addr", "any member of the raft group, a `host:port`")
-	peer := f.need("peer", "p", "the member, n3 for instance")
-	at := f.text("peer-addr", "l", "", "to add: `host:port` of its log, as in dLegerPeers")
+	addr := f.needAddress("broker-addr", "`host:port` of any member of the raft group")
+	peer := f.need("peer", "p", "`id` of the member, such as n3")
+	at := f.text("peer-addr", "l", "", "with add: its replication `host:port`, as in dLegerPeers")
 	return func(ctx context.Context, t *tool) (any, error) {
 		if (*do == "add") != (*at != "") {
 			return nil, usage("give -l (--peer-addr) to add a member, and only then")
@@ -269,8 +269,8 @@ func (r promoted) text(p *page) {
 }
 
 func promote(f *flags) action {
-	addr := f.needAddress("broker-addr", "the slave, a `host:port`")
-	loss := f.flag("accept-loss", "f", "even if acknowledged messages may be lost")
+	addr := f.needAddress("broker-addr", "`host:port` of the slave")
+	loss := f.flag("accept-loss", "f", "promote even if acknowledged messages may be lost")
 	return func(ctx context.Context, t *tool) (any, error) {
 		r, err := t.admin.Promote(ctx, *addr, *loss)
 		if err != nil {

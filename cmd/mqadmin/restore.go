@@ -45,15 +45,17 @@ func newRestoreCmd(stdout io.Writer) *cobra.Command {
 	var f bucketFlags
 	cmd := &cobra.Command{
 		Use:   "restore -c FILE",
-		Short: "Make a new store from the bucket of a broker that has lost all its disks",
-		Long: `Make a new store from the bucket of a broker that has lost all its disks.
+		Short: "Restore a store from the bucket of a broker that has lost all its disks",
+		Long: `Restore a store from the bucket of a broker that has lost all its disks.
 
-FILE is the configuration of a single node, a master, or one member of a raft group. The result goes to its storePathRootDir.
-Then start all nodes: the others start empty, and are filled.
-While any node has its disk, start that one first: 'mqadmin promote' and its log report if the bucket has more.
+FILE is the configuration of a single node, a master, or one member of a raft group. The result goes
+to its storePathRootDir. Then start all nodes: the others start empty, and are filled. While any
+node has its disk, start that one first: 'mqadmin promote' and its log report if the bucket has
+more.
 
-Topics, consumer groups, offsets, users and pending messages are as of the newest head, which is about a minute old at most.
-Messages stay in the bucket and keep their ids. Those of lite topics are lost. The bucket is only read.`,
+Topics, consumer groups, offsets, users and pending messages are as of the newest head, which is
+about a minute old at most. Messages stay in the bucket and keep their ids. Those of lite topics are
+lost. The bucket is only read.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if f.file == "" || len(args) > 0 {
 				return usage("restore takes only the configuration of the broker: give -c FILE")

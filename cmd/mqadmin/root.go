@@ -127,11 +127,12 @@ func newRootCmd(stdout, stderr io.Writer) *cobra.Command {
 	cobra.EnableCaseInsensitive = true // as stock tools
 	root := &cobra.Command{
 		Use:   "mqadmin",
-		Short: "Look after clusters and stores",
-		Long: `Look after clusters and stores.
+		Short: "Administer clusters and stores",
+		Long: `Administer clusters and stores.
 
-Commands, flags and columns are those of the mqadmin of Apache RocketMQ 5, which also works; --json prints JSON instead of
-columns. Exit codes: 0 done; 1 rejected, or something went wrong; 2 bad input, nothing was done; 130 interrupted.`,
+Commands, flags and columns are those of the mqadmin of Apache RocketMQ 5, which also works; --json
+prints JSON instead of columns. Exit codes: 0 done; 1 rejected, or something went wrong; 2 bad
+input, nothing was done; 130 interrupted.`,
 		Version:       version.String(),
 		SilenceUsage:  true,
 		SilenceErrors: true,
@@ -170,6 +171,7 @@ columns. Exit codes: 0 done; 1 rejected, or something went wrong; 2 bad input, n
 		newQuickstartCmd(stdout),
 		newManCmd(root),
 	)
+	setUpHelp(root)
 	return root
 }
 

@@ -19,10 +19,10 @@ import (
 const checkName = "rmq-check"
 
 func checkRoundTrip(f *flags) action {
-	cluster := f.need("cluster-name", "c", "name of the cluster; it gets the topic and the consumer group "+checkName)
+	cluster := f.need("cluster-name", "c", "`name` of the cluster; it gets the topic and the consumer group "+checkName)
 	var grpc address
 	f.Var(&grpc, "grpc", "also check the gRPC port at this address")
-	wait := f.Duration("wait", 0, "try again for this long while the cluster starts or elects, such as 1m")
+	wait := f.Duration("wait", 0, "`time` to retry while the cluster starts or elects a leader, such as 1m")
 	return func(ctx context.Context, t *tool) (any, error) {
 		p, err := t.client().NewProducer(client.ProducerOptions{Group: checkName})
 		if err != nil {

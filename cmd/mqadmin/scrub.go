@@ -47,11 +47,11 @@ func (l scrubList) text(p *page) {
 const scrubPoll = 100 * time.Millisecond
 
 func scrub(f *flags) action {
-	to := f.needTarget("ask")
+	to := f.needTarget("query")
 	start := f.flag("start", "", "start a cycle now")
 	wait := f.flag("wait", "", "start a cycle and wait for its end; fails if it leaves corruption or finds a new loss")
 	acceptLoss := f.flag("accept-loss", "",
-		"start a cycle that gives up corrupt messages which wait for an unreachable replica, or which the disk cannot read")
+		"start a cycle that discards corrupt messages which wait for an unreachable replica or are unreadable")
 	return func(ctx context.Context, t *tool) (any, error) {
 		addrs, err := to.all(ctx, t)
 		if err != nil {

@@ -12,8 +12,8 @@ import (
 func sendCommands() []command {
 	return []command{
 		{"sendMessage", "Send a message", sendMessage},
-		{"sendMsgStatus", "Send messages to a broker and show how long each takes", sendMsgStatus},
-		{"checkMsgSendRT", "Send messages to the queues of a topic and show how long each takes", checkMsgSendRT},
+		{"sendMsgStatus", "Measure the send latency of one broker", sendMsgStatus},
+		{"checkMsgSendRT", "Measure the send latency of each queue of a topic", checkMsgSendRT},
 	}
 }
 
@@ -39,15 +39,15 @@ func newSentRow(r *client.SendResult) sentRow {
 }
 
 func sendMessage(f *flags) action {
-	topic := f.need("topic", "t", "the topic")
-	body := f.need("body", "p", "the body, as UTF-8")
-	keys := f.text("key", "k", "", "keys, with blanks between them")
-	tag := f.text("tags", "c", "", "the tag")
-	broker := f.text("broker", "b", "", "name of the broker to send to")
-	queue := f.Int32P("qid", "i", -1, "with -b: number of the queue to send to")
+	topic := f.need("topic", "t", "`name` of the topic")
+	body := f.need("body", "p", "message body, as UTF-8 `text`")
+	keys := f.text("key", "k", "", "message `keys`, separated by spaces")
+	tag := f.text("tags", "c", "", "message `tag`")
+	broker := f.text("broker", "b", "", "`name` of the broker to send to")
+	queue := f.Int32P("qid", "i", -1, "with -b: `id` of the queue to send to")
 	trace := f.truth("msg-trace-enable", "m", false, "write a trace, see queryMsgTraceById")
-	lite := f.text("lite-topic", "", "", "the lite topic, in a topic of the type LITE")
-	delay := f.Duration("delay", 0, "deliver it so much later, like 90s or 1h30m")
+	lite := f.text("lite-topic", "", "", "`name` of the lite topic, in a topic of the type LITE")
+	delay := f.Duration("delay", 0, "`time` by which to delay delivery, such as 90s or 1h30m")
 	return func(ctx context.Context, t *tool) (any, error) {
 		if *delay < 0 {
 			return nil, usage("--delay=%s: use a time from now on, like 90s", *delay)
@@ -124,9 +124,9 @@ type timedSend struct {
 }
 
 func sendMsgStatus(f *flags) action {
-	broker := f.need("broker-name", "b", "name of the broker, which is the name of its topic for this purpose")
-	size := f.number("message-size", "s", 128, "bytes of a message")
-	count := f.number("count", "c", 50, "messages to send")
+	broker := f.need("broker-name", "b", "`name` of the broker; messages go to the topic of the same name")
+	size := f.number("message-size", "s", 128, "message size in `bytes`")
+	count := f.number("count", "c", 50, "`number` of messages to send")
 	return func(ctx context.Context, t *tool) (any, error) {
 		if *size < 1 || *count < 1 {
 			return nil, usage("--message-size=%d and --count=%d: use at least 1", *size, *count)
@@ -192,9 +192,9 @@ func (x *tripTable) text(p *page) {
 }
 
 func checkMsgSendRT(f *flags) action {
-	topic := f.need("topic", "t", "the topic")
-	amount := f.number("amount", "a", 100, "messages to send")
-	size := f.number("size", "s", 128, "bytes of a message")
+	topic := f.need("topic", "t", "`name` of the topic")
+	amount := f.number("amount", "a", 100, "`number` of messages to send")
+	size := f.number("size", "s", 128, "message size in `bytes`")
 	return func(ctx context.Context, t *tool) (any, error) {
 		if *amount < 2 || *size < 1 {
 			return nil, usage("--amount=%d and --size=%d: "+

@@ -34,21 +34,23 @@ func newStoreCmd(stdout io.Writer) *cobra.Command {
 	var f storeFlags
 	cmd := &cobra.Command{
 		Use:   "store",
-		Short: "Dump, verify, repair, convert or restore a store that no broker has open; send again what was truncated from its log",
-		Args:  known,
+		Short: "Dump, verify, repair, convert, replay or restore a store",
+		Long: "Dump, verify, repair, convert, replay or restore a store.\n\n" +
+			"DIR is the storePathRootDir of a broker. Stop the broker first, unless the command allows otherwise.",
+		Args: known,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return cmd.Help()
 		},
 	}
 
 	p := cmd.PersistentFlags()
-	p.StringVar(&f.commitLog, "store-path-commit-log", "", "directory of the log; several with commas (default DIR/commitlog)")
+	p.StringVar(&f.commitLog, "store-path-commit-log", "", "`directories` of the log, comma-separated (default DIR/commitlog)")
 	p.StringVar(&f.segment, "mapped-file-size-commit-log", "",
-		"size of its files (default: as in the manifest, or as most files are)")
-	p.StringVar(&f.queue, "mapped-file-size-consume-queue", "", "size of queue files (default: likewise)")
-	p.Int32Var(&f.slots, "max-hash-slot-num", 0, "slots of an index file (default: likewise)")
-	p.Int32Var(&f.entries, "max-index-num", 0, "entries of an index file (default: likewise)")
-	p.StringVar(&f.delays, "message-delay-level", "", "delay levels (default 1s 5s 10s 30s 1m ... 2h)")
+		"`size` of a log segment (default from the manifest or the files)")
+	p.StringVar(&f.queue, "mapped-file-size-consume-queue", "", "`size` of a consume queue file (default detected)")
+	p.Int32Var(&f.slots, "max-hash-slot-num", 0, "`number` of slots in an index file (default detected)")
+	p.Int32Var(&f.entries, "max-index-num", 0, "`number` of entries in an index file (default detected)")
+	p.StringVar(&f.delays, "message-delay-level", "", "delay `levels` (default 1s 5s 10s 30s 1m ... 2h)")
 
 	cmd.AddCommand(
 		newDumpCmd(stdout, &f),
@@ -109,10 +111,11 @@ func newDumpCmd(stdout io.Writer, f *storeFlags) *cobra.Command {
 	o := storetool.DumpOptions{}
 	cmd := &cobra.Command{
 		Use:   "dump DIR",
-		Short: "Show what is in a store, right or wrong, as text or as JSON lines",
-		Long: `Show what is in a store, right or wrong, as text or as JSON lines.
+		Short: "Print the contents of a store, even a corrupt one, as text or JSON lines",
+		Long: `Print the contents of a store, even a corrupt one, as text or JSON lines.
 
-Parts: ` + strings.Join(storetool.Parts(), ", ") + `. Without --part all but files, entries and keys.
+Parts: ` + strings.Join(storetool.Parts(), ", ") + `.
+The default is all but files, entries and keys.
 DIR may also be the rmq/broken of a store, or a file in there:
 this shows the messages that were truncated from the log.`,
 		Args: oneDir,
@@ -148,16 +151,16 @@ this shows the messages that were truncated from the log.`,
 	}
 
 	fl := cmd.Flags()
-	fl.StringSliceVar(&o.Parts, "part", nil, "what to show; several with commas")
-	fl.BoolVar(&o.JSON, "json", false, "one JSON object a line")
-	fl.StringVar(&o.Topic, "topic", "", "only this topic")
-	fl.Int32Var(&o.Queue, "queue-id", -1, "only this queue (default all)")
-	fl.Int64Var(&o.FromOffset, "from-offset", 0, "only queue offsets from here on")
-	fl.Int64Var(&o.ToOffset, "to-offset", -1, "only queue offsets below this (default all)")
-	fl.Int64Var(&o.FromPos, "from-pos", 0, "only records and keys from this log position on; "+
-		"must be where a record begins, or what is before the next one shows as corruption")
-	fl.Int64Var(&o.Limit, "limit", 0, "at most so many records, entries and keys (default all)")
-	fl.IntVar(&o.BodyBytes, "body", 0, "show so many bytes of each body")
+	fl.StringSliceVar(&o.Parts, "part", nil, "`parts` to print, comma-separated")
+	fl.BoolVar(&o.JSON, "json", false, "print one JSON object per line")
+	fl.StringVar(&o.Topic, "topic", "", "only this `topic`")
+	fl.Int32Var(&o.Queue, "queue-id", -1, "only this `queue`; -1 is all")
+	fl.Int64Var(&o.FromOffset, "from-offset", 0, "start at this queue `offset`")
+	fl.Int64Var(&o.ToOffset, "to-offset", -1, "stop before this queue `offset`; -1 is the end")
+	fl.Int64Var(&o.FromPos, "from-pos", 0,
+		"start records and keys at this log `position`; one inside a record shows as corruption")
+	fl.Int64Var(&o.Limit, "limit", 0, "maximum `number` of records, entries and keys (default all)")
+	fl.IntVar(&o.BodyBytes, "body", 0, "print this many `bytes` of each body")
 	return cmd
 }
 
@@ -167,14 +170,16 @@ func newVerifyCmd(stdout io.Writer, f *storeFlags) *cobra.Command {
 	var bucket bucketFlags
 	cmd := &cobra.Command{
 		Use:   "verify DIR | -c FILE",
-		Short: "Check everything in a store or a bucket; exit 1 if there are faults",
-		Long: `Check everything in a store or a bucket; exit 1 if there are faults.
+		Short: "Check a store or a bucket for corruption; exit 1 if there are faults",
+		Long: `Check a store or a bucket for corruption; exit 1 if there are faults.
 
-Records of the log against their checksums and places, queues and index against the log, the checkpoint and our own files
-against all of them, and the files of metadata and replication against their checksums. A fault breaks a rule; a note is worth
-knowing and allowed, such as what a killed broker leaves behind, or fillers in place of lost messages.
+It checks records against their checksums and positions, queues and index against the log, the
+checkpoint and rmq's files against all of them, and the files of metadata and replication against
+their checksums. A fault is an inconsistency. A note is harmless, such as the leftovers of a killed
+broker, or fillers in place of lost messages.
 
-With -c it downloads and checks all that a restore would use in the bucket of that broker, which may run meanwhile.`,
+With -c it downloads and checks all that a restore would use in the bucket of that broker, which may
+run meanwhile.`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case bucket.file != "" && len(args) > 0:
@@ -226,8 +231,8 @@ With -c it downloads and checks all that a restore would use in the bucket of th
 		},
 	}
 
-	cmd.Flags().BoolVar(&asJSON, "json", false, "one JSON object")
-	cmd.Flags().IntVar(&limit, "max-findings", 1000, "findings shown; all are counted")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.Flags().IntVar(&limit, "max-findings", 1000, "maximum `number` of findings to print; all are counted")
 	bucket.add(cmd, "configuration `FILE` of a broker whose bucket is checked")
 	return cmd
 }
@@ -268,14 +273,15 @@ func newRepairCmd(stdout io.Writer, f *storeFlags) *cobra.Command {
 	}}
 	cmd := &cobra.Command{
 		Use:   "repair DIR",
-		Short: "Repair a corrupt store, into a copy unless told otherwise",
-		Long: `Repair a corrupt store, into a copy unless told otherwise.
+		Short: "Repair a corrupt store, by default into a copy",
+		Long: `Repair a corrupt store, by default into a copy.
 
-Fillers replace the corrupt records. All others keep their positions, message ids and queue offsets, and config stays as it
-is. The lost messages are named by topic, queue and offset; their bytes are kept in rmq/broken of the result.
+Fillers replace the corrupt records. All others keep their positions, message ids and queue offsets,
+and config stays as it is. The lost messages are named by topic, queue and offset; their bytes are
+kept in rmq/broken of the result.
 
-A node with a master, a slave or a raft group needs no repair while a replica has an intact copy:
-it fetches the records itself.`,
+A node with a master, a slave or a raft group needs no repair while a replica has an intact copy: it
+fetches the records itself.`,
 		Args: oneDir,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if o.InPlace && o.To != "" {
@@ -308,10 +314,10 @@ it fetches the records itself.`,
 	}
 
 	fl := cmd.Flags()
-	fl.StringVar(&o.To, "to", "", "directory of the copy (default DIR-repaired); must not exist")
+	fl.StringVar(&o.To, "to", "", "`directory` of the copy (default DIR-repaired); must not exist")
 	fl.BoolVar(&o.InPlace, "in-place", false, "change the store itself")
 	fl.BoolVar(&o.Salvage, "salvage", false, "in a store of Apache, also keep the records after the end of its queues")
-	fl.BoolVar(&asJSON, "json", false, "one JSON object")
+	fl.BoolVar(&asJSON, "json", false, "print JSON")
 	return cmd
 }
 

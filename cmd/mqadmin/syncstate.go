@@ -53,9 +53,9 @@ func (l syncStates) text(p *page) {
 }
 
 func getSyncStateSet(f *flags) action {
-	name := f.text("broker-name", "b", "", "only brokers of this name")
-	cluster := f.text("cluster-name", "c", "", "only this cluster")
-	interval := f.number("interval", "i", 0, "show it again every so many seconds")
+	name := f.text("broker-name", "b", "", "only brokers of this `name`")
+	cluster := f.text("cluster-name", "c", "", "only this `cluster`")
+	interval := f.number("interval", "i", 0, "repeat at this interval in `seconds`")
 	f.ignored("controller-address", "a", noController)
 	return func(ctx context.Context, t *tool) (any, error) {
 		return every(ctx, t, *interval, func() (any, error) {

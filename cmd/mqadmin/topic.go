@@ -21,11 +21,11 @@ func topicCommands() []command {
 	return []command{
 		{"updateTopic", "Create a topic, or change the settings that are given", updateTopic},
 		{"updateTopicList", "Create or change the topics in a file", updateTopicList},
-		{"updateTopicPerm", "Change who may read and write a topic", updateTopicPerm},
+		{"updateTopicPerm", "Change the read and write permission of a topic", updateTopicPerm},
 		{"updateOrderConf", "Show, set or delete the queues of an ordered topic", updateOrderConf},
-		{"pendingMessages", "Count the messages that still wait at a broker, before you retire it or a topic", pendingMessages},
+		{"pendingMessages", "Count pending messages before you retire a broker or a topic", pendingMessages},
 		{"deleteTopic", "Delete a topic from brokers and name servers", deleteTopic},
-		{"deleteTopicList", "Delete the topics that a file names from a cluster", deleteTopicList},
+		{"deleteTopicList", "Delete the topics listed in a file from a cluster", deleteTopicList},
 	}
 }
 
@@ -57,15 +57,15 @@ type topicChange struct {
 }
 
 func updateTopic(f *flags) action {
-	to := f.needTarget("at")
-	topic := f.need("topic", "t", "name of the topic")
-	reads := f.number("read-queue-nums", "r", 8, "queues to read from")
-	writes := f.number("write-queue-nums", "w", 8, "queues to write to")
-	perm := f.number("perm", "p", 6, "2: write, 4: read, 6: both")
-	order := f.truth("order", "o", false, "keep messages in order while brokers are away")
+	to := f.needTarget("apply to")
+	topic := f.need("topic", "t", "`name` of the topic")
+	reads := f.number("read-queue-nums", "r", 8, "`number` of read queues")
+	writes := f.number("write-queue-nums", "w", 8, "`number` of write queues")
+	perm := f.number("perm", "p", 6, "`permission`: 2 is write, 4 is read, 6 is both")
+	order := f.truth("order", "o", false, "keep messages in order while brokers are down")
 	unit := f.truth("unit", "u", false, "the topic belongs to a unit")
 	unitSub := f.truth("has-unit-sub", "s", false, "the topic has subscriptions of units")
-	attributes := f.attributes("a", "attributes to set and remove, like +key=value,-key")
+	attributes := f.attributes("a", "`attributes` to set and remove, such as +key=value,-key")
 
 	return func(ctx context.Context, t *tool) (any, error) {
 		readQueues, err := queueCount("read-queue-nums", *reads)
@@ -251,8 +251,8 @@ func orderText(queues map[string]int) string {
 }
 
 func updateTopicList(f *flags) action {
-	to := f.needTarget("at")
-	file := f.need("filename", "f", "file of exportMetadata, or a JSON list of such topics")
+	to := f.needTarget("apply to")
+	file := f.need("filename", "f", "`file` of exportMetadata, or a JSON list of such topics")
 	return func(ctx context.Context, t *tool) (any, error) {
 		names, entries, err := topicSettings.read(t, *file, "topicConfigTable")
 		if err != nil {
@@ -290,9 +290,9 @@ func setAttributes(has map[string]string) map[string]string {
 }
 
 func updateTopicPerm(f *flags) action {
-	to := f.needTarget("at")
-	topic := f.need("topic", "t", "name of the topic")
-	perm := f.needNumber("perm", "p", "2: write, 4: read, 6: both")
+	to := f.needTarget("apply to")
+	topic := f.need("topic", "t", "`name` of the topic")
+	perm := f.needNumber("perm", "p", "`permission`: 2 is write, 4 is read, 6 is both")
 	return func(ctx context.Context, t *tool) (any, error) {
 		want, err := permOf(*perm)
 		if err != nil {
@@ -332,9 +332,9 @@ func updateTopicPerm(f *flags) action {
 }
 
 func updateOrderConf(f *flags) action {
-	topic := f.need("topic", "t", "name of the topic")
-	method := f.need("method", "m", "get, put or delete")
-	value := f.text("order-conf", "v", "", "with put: broker:queues;broker:queues")
+	topic := f.need("topic", "t", "`name` of the topic")
+	method := f.need("method", "m", "`operation`: get, put or delete")
+	value := f.text("order-conf", "v", "", "with put: `queues` per broker, such as broker-a:8;broker-b:8")
 	return func(ctx context.Context, t *tool) (any, error) {
 		data := map[string]string{"topic": *topic}
 		switch *method {
@@ -369,8 +369,8 @@ func updateOrderConf(f *flags) action {
 }
 
 func deleteTopicList(f *flags) action {
-	cluster := f.need("cluster-name", "c", "cluster to delete them from")
-	file := f.need("filename", "f", "file with the name of one topic on each line; # begins a comment")
+	cluster := f.need("cluster-name", "c", "`cluster` to delete them from")
+	file := f.need("filename", "f", "`file` with the name of one topic on each line; # begins a comment")
 	return func(ctx context.Context, t *tool) (any, error) {
 		topics, err := readTopicNames(*file)
 		if err != nil {
@@ -432,7 +432,7 @@ func checkDeletable(ctx context.Context, t *tool, cluster string, topics []strin
 }
 
 func deleteTopic(f *flags) action {
-	topic := f.need("topic", "t", "name of the topic")
+	topic := f.need("topic", "t", "`name` of the topic")
 	from := f.needTarget("delete it from")
 	force := f.flag("force", "", "with -b: delete a read-only topic although messages are pending")
 	return func(ctx context.Context, t *tool) (any, error) {

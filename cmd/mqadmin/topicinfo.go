@@ -18,10 +18,10 @@ import (
 func topicInfoCommands() []command {
 	return []command{
 		{"topicList", "List the topics", topicList},
-		{"topicRoute", "Show where a topic is", topicRoute},
+		{"topicRoute", "Show the route of a topic: its brokers and queues", topicRoute},
 		{"topicStatus", "Show the offsets of a topic's queues", topicStatus},
 		{"topicClusterList", "List the clusters of a topic", topicClusterList},
-		{"allocateMQ", "Show which consumer would get which queues", allocateMQ},
+		{"allocateMQ", "Show how the queues of a topic would be assigned to consumers", allocateMQ},
 		{"statsAll", "Show the traffic of topics and consumer groups", statsAll},
 	}
 }
@@ -48,7 +48,7 @@ type topicRow struct {
 }
 
 func topicList(f *flags) action {
-	clusters := f.flag("cluster-model", "c", "with clusters and consumer groups")
+	clusters := f.flag("cluster-model", "c", "include clusters and consumer groups")
 	return func(ctx context.Context, t *tool) (any, error) {
 		if !*clusters {
 			topics, err := t.admin.Topics(ctx)
@@ -205,8 +205,8 @@ func (a asJSON) text(p *page) {
 }
 
 func topicRoute(f *flags) action {
-	topic := f.need("topic", "t", "name of the topic")
-	list := f.flag("list", "l", "columns instead of JSON")
+	topic := f.need("topic", "t", "`name` of the topic")
+	list := f.flag("list", "l", "print columns instead of JSON")
 	return func(ctx context.Context, t *tool) (any, error) {
 		r, err := t.admin.Route(ctx, *topic)
 		if err != nil {
@@ -262,7 +262,7 @@ func (s *topicState) text(p *page) {
 }
 
 func topicStatus(f *flags) action {
-	topic := f.need("topic", "t", "name of the topic")
+	topic := f.need("topic", "t", "`name` of the topic")
 	f.ignored("cluster", "c", "a topic's brokers are found by its name")
 	return func(ctx context.Context, t *tool) (any, error) {
 		s, err := t.admin.TopicStats(ctx, *topic)
@@ -289,7 +289,7 @@ func topicStatus(f *flags) action {
 }
 
 func topicClusterList(f *flags) action {
-	topic := f.need("topic", "t", "name of the topic")
+	topic := f.need("topic", "t", "`name` of the topic")
 	return func(ctx context.Context, t *tool) (any, error) {
 		r, err := t.admin.Route(ctx, *topic)
 		if err != nil {
@@ -300,8 +300,8 @@ func topicClusterList(f *flags) action {
 }
 
 func allocateMQ(f *flags) action {
-	topic := f.need("topic", "t", "name of the topic")
-	ips := f.need("ip-list", "i", "names of the consumers, with commas")
+	topic := f.need("topic", "t", "`name` of the topic")
+	ips := f.need("ip-list", "i", "`ids` of the consumers, comma-separated")
 	return func(ctx context.Context, t *tool) (any, error) {
 		queues, err := t.admin.Queues(ctx, *topic)
 		if err != nil {
@@ -336,7 +336,7 @@ type statsRow struct {
 
 func statsAll(f *flags) action {
 	active := f.flag("active-topic", "a", "only topics with traffic in the last 24 hours")
-	only := f.text("topic", "t", "", "only this topic")
+	only := f.text("topic", "t", "", "only this `topic`")
 	return func(ctx context.Context, t *tool) (any, error) {
 		if *only != "" {
 			r, err := t.admin.Route(ctx, *only)

@@ -49,8 +49,8 @@ func (m *messageTrace) text(p *page) {
 }
 
 func queryMsgTraceByID(f *flags) action {
-	id := f.need("msg-id", "i", "the id that the producer gave the message")
-	topic := f.text("trace-topic", "t", overview.TraceTopic, "where the traces are")
+	id := f.need("msg-id", "i", "message `id` from the producer")
+	topic := f.text("trace-topic", "t", overview.TraceTopic, "`name` of the trace topic")
 	search := newKeySearch(f, "c") // for traces
 	return func(ctx context.Context, t *tool) (any, error) {
 		msgs, err := search.find(ctx, t, *topic, *id)

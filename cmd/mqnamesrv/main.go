@@ -34,15 +34,33 @@ func main() {
 	os.Exit(realMain(os.Args[1:], os.Stdout, os.Stderr))
 }
 
+var help = process.Help{
+	Program: "mqnamesrv",
+	Summary: "Run a name server, which routes clients to the brokers of a topic.",
+	Examples: []string{
+		"mqnamesrv",
+		"mqnamesrv --bind-address=127.0.0.1 --listen-port=9877",
+	},
+	Common: []process.CommonFlag{
+		{Name: "config-file"},
+		{Name: "listenPort", Usage: "`port` for clients, brokers and admin tools"},
+		{Name: "bindAddress", Usage: "`address` to listen on (default all)"},
+		{Name: "logFile", Usage: "`file` for the log"},
+		{Name: "logLevel", Usage: "log `level`: DEBUG, INFO, WARN, ERROR"},
+		{Name: "print-config-item"},
+		{Name: "version"},
+	},
+	Keys: func() keyhelp.Reference {
+		return keyhelp.NameServer(namesrv.KnownKeys())
+	},
+}
+
 func realMain(args []string, stdout, stderr io.Writer) int {
 	d := &process.Daemon{
-		Name:    "mqnamesrv",
-		Summary: "Run a name server, which routes clients to the brokers of a topic.",
-		Keys:    namesrv.KeyNames(),
-		Load:    load,
-		KeyHelp: func() string {
-			return keyhelp.NameServer(namesrv.KnownKeys()).Usage()
-		},
+		Name: "mqnamesrv",
+		Help: help,
+		Keys: namesrv.KeyNames(),
+		Load: load,
 	}
 	return process.Main(d, args, stdout, stderr)
 }

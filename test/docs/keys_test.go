@@ -87,7 +87,7 @@ func keysPage(t *testing.T, shown map[string]*evidence) string {
 	t.Helper()
 	var b strings.Builder
 	b.WriteString("# Configuration keys\n\n" + generated +
-		"`--help` of [mqbroker](#mqbroker) and [mqnamesrv](#mqnamesrv) prints the same text.\n\n" +
+		"`--help-all` of [mqbroker](#mqbroker) and [mqnamesrv](#mqnamesrv) prints the same text.\n\n" +
 		"Every key is also a flag: `--listen-port=10911` and `--listenPort=10911` set `listenPort`.\n" +
 		"A key of Apache keeps its meaning and its unit, unless its row names a difference.\n" +
 		"A key marked *live* takes effect [without a restart](../OPERATIONS.md#configuration).\n" +
@@ -124,12 +124,12 @@ func keyRows(section keyhelp.Section) [][]string {
 	return rows
 }
 
-// Proves that --help of the real programs prints every row of the page, and no further key.
+// Proves that --help-all of the real programs prints every row of the page, and no further key.
 func TestKeysInHelp(t *testing.T) {
 	page, err := os.ReadFile("../../docs/reference/keys.md")
 	require.NoError(t, err)
 	for _, p := range keyPrograms() {
-		out, err := exec.CommandContext(t.Context(), "go", "run", "rmq/cmd/mq"+p.name, "--help").CombinedOutput()
+		out, err := exec.CommandContext(t.Context(), "go", "run", "rmq/cmd/mq"+p.name, "--help-all").CombinedOutput()
 		require.NoError(t, err, "%s", out)
 		help := strings.Join(strings.Fields(string(out)), " ")
 
@@ -144,14 +144,14 @@ func TestKeysInHelp(t *testing.T) {
 			want := rowAsHelp(line)
 			keys += strings.Count(want, "[default: ")
 			if !strings.Contains(help, want) {
-				t.Errorf("mq%s --help lacks: %s", p.name, want)
+				t.Errorf("mq%s --help-all lacks: %s", p.name, want)
 			}
 		}
 		assert.Equal(t, keys, strings.Count(help, "[default: "), "keys of mq%s", p.name)
 	}
 }
 
-// rowAsHelp returns the words that --help has for a row of the page.
+// rowAsHelp returns the words that --help-all has for a row of the page.
 func rowAsHelp(row string) string {
 	row = strings.ReplaceAll(row, "`", "")
 	cells := strings.Split(strings.Trim(row, "| \n"), " | ")

@@ -33,6 +33,7 @@ type Flags struct {
 	printAll bool            // -p
 	printTop bool            // -m
 	help     bool
+	helpAll  bool
 	version  bool
 }
 
@@ -68,24 +69,25 @@ func parse(d *Daemon, args []string) (*Flags, *pflag.FlagSet, error) {
 		return pflag.NormalizedName(config.FlagName(name))
 	})
 
-	set.StringVarP(&f.File, "config-file", "c", "", "property file")
-	set.StringVar(&f.Dir, "config-dir", "", "directory with a file for each key, such as mounted secrets; overrides -c")
+	set.StringVarP(&f.File, "config-file", "c", "", "property `file` with the configuration")
+	set.StringVar(&f.Dir, "config-dir", "", "`directory` with a file for each key, such as mounted secrets; overrides -c")
 	set.BoolVarP(&f.printAll, "print-config-item", "p", false, "print all keys with their values and origins, and exit")
 	set.BoolVarP(&f.printTop, "print-important-config", "m", false, "print the important keys, and exit")
-	set.BoolVarP(&f.help, "help", "h", false, "print the flags and the meaning of each key, and exit")
+	set.BoolVarP(&f.help, "help", "h", false, "print the common flags, and exit")
+	set.BoolVar(&f.helpAll, "help-all", false, "print all flags and the meaning of each key, and exit")
 	set.BoolVar(&f.version, "version", false, "print the version, and exit")
-	set.BoolVar(&f.Strict, "strict-config", false, "refuse to start if a key is unknown")
+	set.BoolVar(&f.Strict, "strict-config", false, "do not start if a key is unknown")
 	if slices.Contains(keys, nameServers) {
-		set.VarP(keyFlag{nameServers, f}, nameServers, "n", "name servers, host:port;host:port")
+		set.VarP(keyFlag{nameServers, f}, nameServers, "n", "`addresses` of name servers, as host:port;host:port")
 	} else {
-		set.StringP(nameServers, "n", "", "ignored; accepted for old start scripts")
+		set.StringP(nameServers, "n", "", "the `value` is ignored; for old start scripts")
 	}
 
 	if d.Flags != nil {
 		d.Flags(set, f)
 	}
 
-	// Every key is a flag too. They are hidden from the list of flags: Daemon.KeyHelp describes them.
+	// Every key is a flag too. They are hidden from the list of flags: Help.Keys describes them.
 	for _, key := range keys {
 		if set.Lookup(key) == nil {
 			set.Var(keyFlag{key, f}, key, "")
@@ -99,7 +101,7 @@ func parse(d *Daemon, args []string) (*Flags, *pflag.FlagSet, error) {
 	}
 	if err := set.Parse(args); err != nil {
 		if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
-			known := []string{"configFile", "configDir", "printConfigItem", "printImportantConfig", "strictConfig"}
+			known := []string{"configFile", "configDir", "printConfigItem", "printImportantConfig", "strictConfig", "helpAll"}
 			given := unknown.GetSpecifiedName()
 			near := config.Nearest(given, append(known, keys...))
 			if near != "" && len(given) > 1 {
@@ -235,16 +237,4 @@ func readDir(dir string) (all []config.Setting, err error) {
 		all = append(all, config.Setting{Key: e.Name(), Value: strings.TrimSpace(string(value)), From: config.Origin(name)})
 	}
 	return all, nil
-}
-
-// usage returns the text of --help. d must have at least one key, which serves as the example.
-func usage(d *Daemon, set *pflag.FlagSet) string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "%s\n\nUsage: %s [flags]\n\n%s\n", d.Summary, d.Name, set.FlagUsages())
-	fmt.Fprintf(&b, "Every key of the property file is a flag too: --%s=VALUE sets %s. -p lists the keys.\n",
-		config.FlagName(d.Keys[0]), d.Keys[0])
-	if d.KeyHelp != nil {
-		b.WriteString(d.KeyHelp())
-	}
-	return b.String()
 }

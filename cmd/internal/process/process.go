@@ -92,12 +92,11 @@ type ExitCoder interface {
 
 // Daemon is a program before it has read its configuration.
 type Daemon struct {
-	Name    string   // such as "mqnamesrv"
-	Summary string   // a sentence for the help
-	Keys    []string // of its configuration
-	Load    func(f *Flags) (*Loaded, error)
+	Name string // such as "mqnamesrv"
+	Help Help
+	Keys []string // of its configuration
+	Load func(f *Flags) (*Loaded, error)
 
-	KeyHelp func() string                      // describes the keys, at the end of --help; may be nil
 	Flags   func(set *pflag.FlagSet, f *Flags) // adds flags that are not keys; may be nil
 	Aliases map[string]string                  // the names of flags, by Apache's abbreviations of two letters
 }
@@ -153,8 +152,12 @@ func Main(d *Daemon, args []string, stdout, stderr io.Writer) int {
 	if err != nil {
 		return refuse(err)
 	}
+	if f.helpAll {
+		fmt.Fprint(stdout, d.Help.full(set))
+		return ExitOK
+	}
 	if f.help {
-		fmt.Fprint(stdout, usage(d, set))
+		fmt.Fprint(stdout, d.Help.short(set))
 		return ExitOK
 	}
 	if f.version {

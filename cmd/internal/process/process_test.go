@@ -27,7 +27,7 @@ func (poison) ExitCode() int { return 5 }
 
 // fake is a daemon whose parts are given.
 func fake(home string, r *Running, startErr error) *Daemon {
-	return &Daemon{Name: "mqfake", Summary: "Does nothing.", Keys: []string{"rocketmqHome", "namesrvAddr"}, Load: func(*Flags) (*Loaded, error) {
+	return &Daemon{Name: "mqfake", Keys: []string{"rocketmqHome", "namesrvAddr"}, Load: func(*Flags) (*Loaded, error) {
 		c := daemon.DefaultConfig()
 		return &Loaded{Config: &c, Home: home, Start: func(context.Context, *daemon.Log) (*Running, error) { return r, startErr }}, nil
 	}}

@@ -51,14 +51,27 @@ func Shutdown(args []string, stdout, stderr io.Writer) int {
 	return ExitOK
 }
 
+var stopHelp = Help{
+	Program: "mqshutdown broker|namesrv",
+	Summary: "Stop the brokers or name servers of this host gracefully, and wait until they have exited.\n\n" +
+		"They are found by their pid files in ROCKETMQ_HOME/run.\n" +
+		"The key rocketmqHome in the file of -c overrides ROCKETMQ_HOME.",
+	Examples: []string{
+		"mqshutdown broker",
+		"mqshutdown broker -c conf/broker.conf --timeout=5m",
+		"mqshutdown namesrv",
+	},
+}
+
 // parseStop parses the command line. If help is not empty, the caller prints it and stops nothing.
 func parseStop(args []string) (r stopRequest, help string, err error) {
 	set := pflag.NewFlagSet("mqshutdown", pflag.ContinueOnError)
 	set.SetOutput(io.Discard)
-	set.StringVarP(&r.file, "config-file", "c", "", "only the one that was started with this property file")
-	set.DurationVar(&r.timeout, "timeout", time.Minute, "how long to wait for their end")
-	wantsHelp := set.BoolP("help", "h", false, "print this, and end")
-	wantsVersion := set.Bool("version", false, "print the version, and end")
+	set.SortFlags = false
+	set.StringVarP(&r.file, "config-file", "c", "", "stop only the server that was started with this property `file`")
+	set.DurationVar(&r.timeout, "timeout", time.Minute, "maximum `time` to wait for the servers to exit")
+	wantsHelp := set.BoolP("help", "h", false, "print this help, and exit")
+	wantsVersion := set.Bool("version", false, "print the version, and exit")
 	if err := set.Parse(args); err != nil {
 		return r, "", fmt.Errorf("%w: see mqshutdown --help", err)
 	}
@@ -67,10 +80,7 @@ func parseStop(args []string) (r stopRequest, help string, err error) {
 		return r, "mqshutdown " + version.String() + "\n", nil
 	}
 	if *wantsHelp {
-		return r, "Stops brokers or name servers of this host and waits until they have ended.\n\n" +
-			"Usage: mqshutdown broker|namesrv [flags]\n\n" + set.FlagUsages() +
-			"\nThey are found by their pid files in ROCKETMQ_HOME/run; " +
-			"rocketmqHome in FILE goes before ROCKETMQ_HOME.\n", nil
+		return r, stopHelp.head(set), nil
 	}
 
 	roles := []string{"broker", "namesrv"}

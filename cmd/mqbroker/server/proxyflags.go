@@ -49,10 +49,10 @@ var errNoProxy = errors.New("there is no proxy apart from a broker (mode cluster
 
 // add implements process.Daemon.Flags.
 func (p *proxyFlags) add(set *pflag.FlagSet, f *process.Flags) {
-	set.BoolVar(&p.enable, "enable-proxy", false, "for Apache's start lines: the gRPC port is open without it")
-	set.StringVar(&p.file, "proxy-config-path", "", "also -pc: Apache's rmq-proxy.json")
-	set.StringVar(&p.mode, "proxy-mode", "", "also -pm: local, the only mode")
-	set.StringVar(&f.File, "broker-config-path", "", "also -bc: the same as -c")
+	set.BoolVar(&p.enable, "enable-proxy", false, "accepted for Apache's start scripts; the gRPC port is open without it")
+	set.StringVar(&p.file, "proxy-config-path", "", "Apache's rmq-proxy.json `file`; also -pc")
+	set.StringVar(&p.mode, "proxy-mode", "", "proxy `mode`: only local; also -pm")
+	set.StringVar(&f.File, "broker-config-path", "", "property `file` of the broker, as with -c; also -bc")
 	set.BoolVar(&p.mqproxy, "mqproxy", false, "")
 	set.Lookup("mqproxy").Hidden = true
 }

@@ -24,7 +24,6 @@ import (
 	"rmq/internal/companion"
 	"rmq/internal/config"
 	"rmq/internal/daemon"
-	"rmq/internal/daemon/keyhelp"
 	"rmq/namesrv"
 	"rmq/proxy"
 	"rmq/replication/modes"
@@ -41,10 +40,6 @@ const withNamesrv = "--with-namesrv"
 // listModes prints the replication modes that this program adds to the built-in ones. rmqbench reads them.
 const listModes = "--replication-modes"
 
-const summary = "Run a broker, which stores messages and delivers them to consumers.\n" +
-	withNamesrv + " runs a name server in the same process, on the port of -n or on 9876.\n" +
-	listModes + " prints the values of replicationMode that this build has, as JSON."
-
 // mode has the flags that are not keys.
 type mode struct {
 	withNamesrv bool
@@ -58,28 +53,24 @@ func realMain(args []string, stdout, stderr io.Writer) int {
 		return process.ExitOK
 	}
 
-	isBoth := func(arg string) bool {
-		return arg == withNamesrv || arg == "--withNamesrv"
-	}
-	m := &mode{withNamesrv: slices.ContainsFunc(args, isBoth)}
-	args = slices.DeleteFunc(slices.Clone(args), isBoth)
-
+	m := &mode{}
 	d := &process.Daemon{
-		Name:    "mqbroker",
-		Summary: summary,
-		Keys:    broker.KeyNames(),
-		KeyHelp: func() string {
-			return keyhelp.Broker(broker.KnownKeys()).Usage()
-		},
+		Name: "mqbroker",
+		Help: brokerHelp,
+		Keys: broker.KeyNames(),
 		Load: func(f *process.Flags) (*process.Loaded, error) {
 			return load(f, m)
 		},
 		Flags: func(set *pflag.FlagSet, f *process.Flags) {
-			set.BoolVar(&m.dev.on, "dev", false, "for development and tests: with a name server, on free ports of loopback, "+
-				"with a temporary store and topics made on first use; the first line has the addresses")
+			set.BoolVar(&m.withNamesrv, "with-namesrv", false, "also run a name server, on the port of -n or on 9876")
+			set.BoolVar(&m.dev.on, "dev", false, "run for development and tests: with a name server, free loopback ports "+
+				"and a temporary store; prints the addresses")
 			m.proxy.add(set, f)
 		},
 		Aliases: proxyAliases,
+	}
+	if slices.Contains(args, "--mqproxy") {
+		d.Help = proxyHelp
 	}
 	return process.Main(d, args, stdout, stderr)
 }

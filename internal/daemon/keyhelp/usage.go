@@ -6,14 +6,14 @@ import (
 	"unicode/utf8"
 )
 
-// The layout of --help.
+// The layout of --help-all.
 const (
 	lineWidth  = 100
 	keyIndent  = "  "
 	textIndent = "      "
 )
 
-// Usage returns the reference as plain text, for --help.
+// Usage returns the reference as plain text, for --help-all.
 func (r Reference) Usage() string {
 	var b strings.Builder
 	wrap(&b, "", AboutSizes)

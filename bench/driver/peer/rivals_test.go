@@ -18,8 +18,8 @@ import (
 
 // fakeJava prints what the drivers wait for. As Pulsar it ends, because that driver would wait for a port.
 const fakeJava = `#!/bin/sh
-case "$*" in *Pulsar*) exit 1 ;; esac
-echo "boot success, Server is now active"
+case "$*" in *Pulsar*) exit 1 ;; *StorageTool*) exit ;; esac
+echo "boot success, Server is now active, Kafka Server started"
 exec sleep 60
 `
 

@@ -11,7 +11,7 @@ OSES        ?= linux darwin windows
 FUZZ        ?= .
 TRIALS      ?= 100
 
-# The target vet looks at more, and once: each kind of test build would look at every dependency anew.
+# The target lint looks at more, and once: each kind of test build would look at every dependency anew.
 export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -vet=off
 # What is tested and measured is built like what is packaged. With cgo a broker cannot set its timer slack.
 export CGO_ENABLED = 0
@@ -109,9 +109,8 @@ hosts-test: go-version sshd ## rmqbench through a real sshd in network namespace
 bucket-test: go-version peer-seaweedfs ## the tests of buckets against SeaweedFS
 	$(GO) test -tags seaweedfs -count=1 ./internal/lab/seaweed
 
-vet: go-version
+vet: go-version # a quick part of lint
 	$(GO) vet ./...
-	$(GO) vet -tags clientsim ./test/clientsim
 
 # Sweeps over every call of the disk say nothing under the race detector, and StopUnderLoad needs clients at full speed.
 # ManyLargeSends tests sizes: with shadow memory it touches 1.4 GiB, and beside other packages its calls time out.
@@ -125,9 +124,21 @@ race-short: RACE_SKIP = |Model|Metamorphic|Kill|Random|Reopen|ReadsNothing|Misre
 race-short: ## the same without models and random runs, for what a broker is made of; what CI runs
 	$(RACE) ./engine ./engine/internal/... ./engine/mappedfile ./remoting ./namesrv ./broker/... ./proxy ./client ./replication/...
 
-lint: go-version ## every linter of .golangci.yml; the first build of golangci-lint takes minutes
-	$(GO) tool -modfile=tools/lint/go.mod golangci-lint run
-	cd examples/chain && $$($(GO) -C ../.. tool -modfile=tools/lint/go.mod -n golangci-lint) run
+# The builds that are linted beside the default one, as SYSTEM/ARCH/TAGS. A test in internal/archtest fails for a file that is in none.
+# Suites only add files. A variant replaces some, and all that imports them is analysed again: it is linted where it has changed.
+LINT_SUITES   = linux/amd64/clientsim,drills,explore,interop,k8s,seaweedfs,sweep,wine
+LINT_VARIANTS = linux/amd64/faults,invariants,plain,purego linux/amd64/race darwin/arm64/ windows/amd64/
+LINT          = $$($(GO) -C $(CURDIR) tool -modfile=tools/lint/go.mod -n golangci-lint) run
+LINT_TAGGED   = GO="$(GO)" tools/lint/tagged.sh
+
+# Tags go into GOFLAGS: with --build-tags each set of them has a cache of its own. golangci-lint drops findings in assembly.
+# Code that a variant leaves unused is used by the default build.
+lint: go-version ## go vet and the other linters of .golangci.yml, behind every build tag; the first run takes minutes
+	GOFLAGS="$$GOFLAGS -tags=clientsim" $(LINT)
+	cd examples/chain && $(LINT)
+	$(GO) vet $(addprefix ./,$(dir $(shell git ls-files '*.s')))
+	LINT="$(LINT)" $(LINT_TAGGED) all $(lastword $(RELEASED)) $(LINT_SUITES)
+	LINT="$(LINT) --disable=unused" $(LINT_TAGGED) changed $(lastword $(RELEASED)) $(LINT_VARIANTS)
 
 fmt: ## format the code
 	gofmt -w $$(git ls-files '*.go')
@@ -279,4 +290,4 @@ clean-tree:
 	@[ -z "$$(git status --porcelain)" ] || { echo "the working tree is not clean:"; git status --short; exit 1; }
 
 ci: export RMQ_NEEDS_BROWSER = 1
-ci: fmt-check vet test-long api tidy-check generate lint race-short fuzz-smoke explore-short sweep-short drills-short soak-short robust-short filesystems corruption-short conformance bucket-test guides interop-store interop-short test-plain cross chart-test package-test k8s-short clean-tree ## what CI runs after the tests
+ci: fmt-check test-long api tidy-check generate lint race-short fuzz-smoke explore-short sweep-short drills-short soak-short robust-short filesystems corruption-short conformance bucket-test guides interop-store interop-short test-plain cross chart-test package-test k8s-short clean-tree ## what CI runs after the tests

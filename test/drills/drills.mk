@@ -79,7 +79,6 @@ corruption: programs build-faults ## corrupt each kind of file in each way, stat
 		$(DRILLS) -v -timeout 0 ./test/drills/corruption; rc=$$?; $(GO) generate ./internal/lab/fault; exit $$rc
 
 corruption-short: programs build-faults ## some cells of that sweep; what CI runs
-	$(GO) vet -tags drills ./test/drills/corruption
 	$(CORRUPTION) $(DRILLS) -timeout 10m ./test/drills/corruption
 
 robust-cell: build build-faults ## one cell: RMQ_CELLS=F01 RMQ_MODES=rS, with RMQ_ROUNDS=100 kills; RMQ_KEY=KEY repeats a run
@@ -101,6 +100,4 @@ drills-measure: build ## rmqbench sweep timers, transactions, invisible and lite
 	$(foreach sweep,$(MEASURE_$(ONLY)),$(BIN)/rmqbench sweep $(subst $(comma), ,$(sweep)) &&) true
 
 drills-short: build ## one round of the failover tests, and of kills under load; what CI runs
-	go vet -tags drills ./test/drills ./test/drills/failover
-	go vet -tags faults ./cmd/mqbroker/...
 	RMQ_ROUNDS=1 $(DRILLS) -timeout 20m -run '^Test(DrillSingle|DrillTwoMasters|DrillGroup|DrillTimerSingle|Robust)' ./test/drills

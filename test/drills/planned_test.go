@@ -110,7 +110,7 @@ func (p *planned) rollingRestarts() {
 				p.switchOver()
 			}
 			began := time.Now()
-			require.NoError(p.t, n.Process.Stop(stopGrace))
+			require.NoError(p.t, n.Stop(stopGrace))
 			p.t.Logf("%s stop of %s took %.1f s", began.Format(time.StampMilli), n.addr(), time.Since(began).Seconds())
 			require.Zero(p.t, n.ExitCode())
 			n.start(p.t)

@@ -11,5 +11,4 @@ explore: go-version ## every ordered triple of events under every pair of switch
 	bad=0; for pid in $$pids; do wait $$pid || bad=1; done; $(GO) generate ./internal/lab/fault; exit $$bad
 
 explore-short: go-version ## some scenarios of the explorer; what CI runs
-	$(GO) vet -tags explore ./test/explore
 	RMQ_CRASH_SEED=1 $(EXPLORER) -timeout 10m ./test/explore

@@ -9,5 +9,4 @@ sweep: go-version ## fail each read before each final act, under a virtual clock
 	RMQ_CRASH_SEED=$(SEED) RMQ_SAMPLE=$(SAMPLE) RMQ_CELLS='$(CELLS)' $(SWEEPER) -timeout 0 ./test/sweep
 
 sweep-short: go-version ## a sample of the sweep; what CI runs
-	$(GO) vet -tags sweep ./test/sweep
 	RMQ_CRASH_SEED=1 RMQ_SAMPLE=150 $(SWEEPER) -timeout 15m ./test/sweep

@@ -15,7 +15,6 @@ FIVE := java python node $(if $(RMQ_INTEROP_SHORT),,rust)
 interop: interop-wire ## Apache's unmodified Java clients, mqadmin and brokers against rmq (needs Java and Maven)
 
 interop-short: ## the part of it that CI runs, three tests at a time: most of the time they wait
-	go vet -tags interop ./test/interop/...
 	RMQ_INTEROP_SHORT=1 $(MAKE) --no-print-directory interop-wire INTEROP_FLAGS='-parallel 3 $(INTEROP_FLAGS)'
 
 interop-wire: build

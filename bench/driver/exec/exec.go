@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"os/exec"
 	"slices"
@@ -77,7 +78,8 @@ const closeTimeout = 10 * time.Second
 
 // Client is the connection to one program.
 type Client struct {
-	cmd    *exec.Cmd
+	name   string     // the path or the address of the program
+	cmd    *exec.Cmd  // nil after Dial
 	group  *run.Group // reads and writes
 	target results.Target
 	addr   string
@@ -94,7 +96,7 @@ type Client struct {
 }
 
 // Connect starts a program and opens it.
-func Connect(ctx context.Context, program, addr string, c results.Cell) (_ *Client, err error) {
+func Connect(ctx context.Context, program, addr string, c results.Cell) (*Client, error) {
 	cmd := exec.CommandContext(context.WithoutCancel(ctx), program)
 	cmd.Stderr = os.Stderr
 	// A process group of its own keeps Ctrl-C from the program. It ends with the request close.
@@ -110,8 +112,22 @@ func Connect(ctx context.Context, program, addr string, c results.Cell) (_ *Clie
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
+	return open(ctx, cmd.Path, cmd, in, out, addr, c)
+}
 
+// Dial opens a program that is already running, and takes the requests on a TCP connection to the address at.
+func Dial(ctx context.Context, at, addr string, c results.Cell) (*Client, error) {
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", at)
+	if err != nil {
+		return nil, err
+	}
+	return open(ctx, "the client at "+at, nil, conn, conn, addr, c)
+}
+
+// open sends the first request to a program that reads from in and writes to out.
+func open(ctx context.Context, name string, cmd *exec.Cmd, in io.WriteCloser, out io.Reader, addr string, c results.Cell) (_ *Client, err error) {
 	x := &Client{
+		name:    name,
 		cmd:     cmd,
 		addr:    addr,
 		cell:    c,
@@ -130,7 +146,7 @@ func Connect(ctx context.Context, program, addr string, c results.Cell) (_ *Clie
 		}
 	}()
 
-	open, err := json.Marshal(Open{
+	request, err := json.Marshal(Open{
 		Address: addr,
 		Flush:   c.Flush,
 		Repl:    c.Repl,
@@ -140,12 +156,12 @@ func Connect(ctx context.Context, program, addr string, c results.Cell) (_ *Clie
 	if err != nil {
 		return nil, err
 	}
-	ready, err := x.ask(ctx, "ready", "open "+string(open))
+	ready, err := x.ask(ctx, "ready", "open "+string(request))
 	if err != nil {
 		return nil, err
 	}
 	if err := json.Unmarshal([]byte(ready), &x.target); err != nil {
-		return nil, fmt.Errorf("%s: ready wants a JSON object: %w", program, err)
+		return nil, fmt.Errorf("%s: ready wants a JSON object: %w", x.name, err)
 	}
 	return x, nil
 }
@@ -153,7 +169,7 @@ func Connect(ctx context.Context, program, addr string, c results.Cell) (_ *Clie
 // Describe returns the program's description of its system.
 func (x *Client) Describe() results.Target { return x.target }
 
-// PID implements [peer.Apart].
+// PID implements [peer.Apart] for a program that [Connect] has started.
 func (x *Client) PID() int { return x.cmd.Process.Pid }
 
 // read receives the answers of the program until it ends.
@@ -162,7 +178,7 @@ func (x *Client) read(out io.Reader) error {
 	for {
 		line, err := r.ReadString('\n')
 		if err != nil {
-			x.flying.Fail(fmt.Errorf("%s has ended", x.cmd.Path))
+			x.flying.Fail(fmt.Errorf("%s has ended", x.name))
 			close(x.answers)
 			return nil //nolint:nilerr // Fail has completed the messages in flight
 		}
@@ -182,7 +198,7 @@ func (x *Client) read(out io.Reader) error {
 			outcome = errors.New(text)
 		}
 		if err != nil || !x.flying.Done(id, outcome) {
-			x.flying.Fail(fmt.Errorf("%s answers a message that is not in flight: %q", x.cmd.Path, line))
+			x.flying.Fail(fmt.Errorf("%s answers a message that is not in flight: %q", x.name, line))
 		}
 	}
 }
@@ -200,16 +216,16 @@ func (x *Client) answer(ctx context.Context, words ...string) (word, rest string
 	select {
 	case line, ok := <-x.answers:
 		if !ok {
-			return "", "", fmt.Errorf("%s has ended", x.cmd.Path)
+			return "", "", fmt.Errorf("%s has ended", x.name)
 		}
 		word, rest, _ = strings.Cut(line, " ")
 		if slices.Contains(words, word) {
 			return word, rest, nil
 		}
 		if word == "error" {
-			return "", "", fmt.Errorf("%s: %s", x.cmd.Path, rest)
+			return "", "", fmt.Errorf("%s: %s", x.name, rest)
 		}
-		return "", "", fmt.Errorf("%s says %.80q where %q was due", x.cmd.Path, line, words)
+		return "", "", fmt.Errorf("%s says %.80q where %q was due", x.name, line, words)
 	case <-ctx.Done():
 		return "", "", context.Cause(ctx)
 	}
@@ -253,7 +269,7 @@ func (x *Client) Producer(context.Context) (peer.Producer, error) {
 // Unbatched implements [peer.Batching]. It starts the program once more, without a linger: in the same pipe its messages
 // would wait behind those of the other producers.
 func (x *Client) Unbatched(ctx context.Context) (peer.Producer, error) {
-	own, err := Connect(ctx, x.cmd.Path, x.addr, x.cell.With(map[string]string{peer.FactorLinger: ""}))
+	own, err := Connect(ctx, x.name, x.addr, x.cell.With(map[string]string{peer.FactorLinger: ""}))
 	if err != nil {
 		return nil, err
 	}
@@ -307,13 +323,13 @@ func (x *Client) Read(
 		}
 		f := strings.Split(rest, " ")
 		if len(f) != 3 {
-			return fmt.Errorf("%s: message wants a queue, an offset and a body: %.80q", x.cmd.Path, rest)
+			return fmt.Errorf("%s: message wants a queue, an offset and a body: %.80q", x.name, rest)
 		}
 		queue, err1 := strconv.ParseInt(f[0], 10, 32)
 		offset, err2 := strconv.ParseInt(f[1], 10, 64)
 		body, err3 := base64.StdEncoding.DecodeString(f[2])
 		if err := errors.Join(err1, err2, err3); err != nil {
-			return fmt.Errorf("%s: message: %w", x.cmd.Path, err)
+			return fmt.Errorf("%s: message: %w", x.name, err)
 		}
 		take(int32(queue), offset, body)
 	}
@@ -333,7 +349,11 @@ func Follow(
 	defer func() {
 		err = errors.Join(err, x.Close())
 	}()
+	return x.Consume(ctx, group, queues, take)
+}
 
+// Consume makes the program one consumer of a group, until ctx ends.
+func (x *Client) Consume(ctx context.Context, group string, queues map[string][]int32, take func(body []byte)) error {
 	text, err := json.Marshal(queues)
 	if err != nil {
 		return err
@@ -351,7 +371,7 @@ func Follow(
 		}
 		body, err = base64.StdEncoding.AppendDecode(body[:0], []byte(rest))
 		if err != nil {
-			return fmt.Errorf("%s: body: %w", program, err)
+			return fmt.Errorf("%s: body: %w", x.name, err)
 		}
 		take(body)
 	}
@@ -359,15 +379,22 @@ func Follow(
 
 // Close implements [peer.Client]. A program that does not end is killed.
 func (x *Client) Close() error {
+	if conn, ok := x.pipe.(net.Conn); ok {
+		return errors.Join(conn.SetDeadline(time.Now().Add(closeTimeout)), x.write("close"), x.drain(), conn.Close())
+	}
 	kill := time.AfterFunc(closeTimeout, func() {
 		_ = x.cmd.Process.Kill()
 	}) // it may have ended
 	defer kill.Stop()
-	err := errors.Join(x.write("close"), x.pipe.Close())
+	return errors.Join(x.write("close"), x.pipe.Close(), x.drain(), x.cmd.Wait())
+}
+
+// drain waits until the program has closed its output.
+func (x *Client) drain() error {
 	for range x.answers { // late answers are dropped
 	}
 	x.group.Cancel()
-	return errors.Join(err, x.group.Wait(), x.cmd.Wait())
+	return x.group.Wait()
 }
 
 // appendSend appends the request "send ID CONNECTION TOPIC QUEUE BODY".

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -157,4 +158,30 @@ func TestNoProgram(t *testing.T) {
 func TestRequestBeforeOpen(t *testing.T) {
 	err := exec.Serve(t.Context(), strings.NewReader("make T\n"), io.Discard, nil)
 	require.EqualError(t, err, `request "make" came before open`)
+}
+
+// Proves that a running program serves one connection after another, and that Close ends only the connection.
+func TestDial(t *testing.T) {
+	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer l.Close()
+	connect := func(_ context.Context, o exec.Open) (peer.Client, results.Target, error) {
+		return &memory{}, results.Target{Name: o.Address}, nil
+	}
+	for range 2 {
+		served := make(chan error, 1)
+		go func() {
+			conn, err := l.Accept()
+			if err == nil {
+				err = errors.Join(exec.Serve(t.Context(), conn, conn, connect), conn.Close())
+			}
+			served <- err
+		}()
+		x, err := exec.Dial(t.Context(), l.Addr().String(), "cluster", results.Cell{})
+		require.NoError(t, err)
+		require.Equal(t, "cluster", x.Describe().Name)
+		require.NoError(t, x.MakeTopics(t.Context(), []string{"T"}))
+		require.NoError(t, x.Close())
+		require.NoError(t, <-served)
+	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"rmq/bench/driver/rocketmq"
 	"rmq/internal/factor"
 	"rmq/results/report"
 )
@@ -72,7 +73,8 @@ func writeUsage(cmd *cobra.Command, common []string, width int) error {
 	entry(factor.Embedded, "rmq's engine in this process")
 	entry("other logs", strings.Join(factor.Log.Drivers(), ", "))
 	entry("wire, ours, grpc", "rmq's brokers under raw requests, its Go client, gRPC")
-	entry("other brokers", strings.Join(peerNames(), ", ")+", exec:PROGRAM")
+	entry("other brokers", strings.Join(slices.DeleteFunc(peerNames(), factor.IsRMQ), ", ")+", exec:PROGRAM")
+	entry(rocketmq.JavaOnRMQ.Name(), "rmq under Apache's Java client, to compare with rocketmq-java")
 	entry("null, null-server", "the load generator alone, and with the network")
 	b.WriteString("\nLoads:\n")
 	for _, load := range factor.Loads {

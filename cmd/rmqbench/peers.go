@@ -30,6 +30,8 @@ var peers = []peer.System{
 	pulsar.System,
 	rocketmq.System{},
 	rocketmq.System{DLedger: true},
+	rocketmq.JavaOnApache,
+	rocketmq.JavaOnRMQ,
 }
 
 func peerNames() (names []string) {

@@ -56,6 +56,7 @@ var systems = []System{
 	{Name: Embedded, label: "embedded driver", Traits: RMQ | InProcess},
 	{Name: Wire, label: "rmq, raw requests", Traits: RMQ | NameServer | Remoting | Pops | RawRequests},
 	{Name: Ours, label: "rmq", Traits: RMQ | NameServer | Remoting | Pops},
+	{Name: "ours-java", label: "rmq, Java client", Traits: RMQ | PicksQueues | NoSegments},
 	{Name: GRPC, label: "gRPC", Traits: RMQ | NameServer | Pops | PicksQueues},
 	{Name: Null, label: "null driver", Colour: 6, Traits: Discards | InProcess},
 	{Name: NullServer, label: "null server", Colour: 6, Traits: Discards | Remoting | RawRequests},
@@ -70,6 +71,7 @@ var systems = []System{
 		Weaker: map[string]Guarantee{"D5": {Class: "D3s"}}, // its controller mode: only the master flushes
 	},
 	{Name: "rocketmq-dledger", Colour: 4, Traits: NameServer | Remoting},
+	{Name: "rocketmq-java", Colour: 4, Traits: PicksQueues},
 
 	{
 		Name: "pebble", Colour: 8, Traits: Log | InProcess | NoQueues,

@@ -52,7 +52,7 @@ func (v *cellView) target() *results.Target {
 
 // ours reports whether a cell measured our brokers.
 func (v *cellView) ours() bool {
-	return v.target() == nil
+	return v.target() == nil || factor.IsRMQ(v.Cell.Driver)
 }
 
 // system names the measured system, with its version where it is not ours.

@@ -21,6 +21,9 @@ import (
 // startTimeout is enough for three nodes on few, shared cores. A process that ends is reported at once.
 const startTimeout = 15 * time.Minute
 
+// ClientProcess is the name of a process that runs as long as a server, but whose CPU time counts as the client's.
+const ClientProcess = "clients"
+
 // Server is the processes of one system at one setting.
 type Server struct {
 	Setting

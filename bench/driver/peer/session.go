@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -153,20 +154,24 @@ func (n *sender) Send(ops []*bench.Op) {
 
 func (s *session) Counters() bench.Counters {
 	c := bench.Counters{LogBytes: s.bytes.Load()}
+	var own bench.Counters // of the clients
 	if s.server != nil {
 		for _, p := range s.server.processes {
-			c.AddProcess(p.PID())
+			if p.Name == ClientProcess {
+				own.AddProcess(p.PID())
+			} else {
+				c.AddProcess(p.PID())
+			}
 		}
 		c.CompileNanos = s.server.compilers.Nanos()
 	}
 	if apart, ok := s.client.(Apart); ok {
-		var own bench.Counters
 		own.AddProcess(apart.PID())
 		if s.apart != nil {
 			own.AddProcess(s.apart.PID())
 		}
-		c.ClientNanos = own.CPUNanos
 	}
+	c.ClientNanos = own.CPUNanos
 	return c
 }
 
@@ -175,7 +180,7 @@ func (s *session) Config() map[string]string {
 	if m == nil {
 		m = map[string]string{}
 	}
-	m["connections"] = strconv.Itoa(s.lanes * max(1, s.cell.Workers))
+	m["connections"] = cmp.Or(m["connections"], strconv.Itoa(s.lanes*max(1, s.cell.Workers)))
 	return m
 }
 

@@ -3,6 +3,7 @@ package rocketmq
 import (
 	"context"
 	"os/exec"
+	"slices"
 
 	"rmq/bench/driver/peer"
 	"rmq/internal/factor"
@@ -11,8 +12,8 @@ import (
 	"rmq/results"
 )
 
-// Ours is a broker of ours or a raft group of them, for [peer.Driver.Failover] and [peer.Driver.PowerCut]. rmqbench
-// itself reaches ours through package wire, with or without a fault.
+// Ours is a broker of ours or a raft group of them, for [JavaOnRMQ], [peer.Driver.Failover] and [peer.Driver.PowerCut].
+// Otherwise rmqbench reaches ours through package wire, with or without a fault.
 type Ours struct{ System }
 
 // Name implements [peer.System].
@@ -64,7 +65,12 @@ func (Ours) Start(ctx context.Context, s *peer.Server) error {
 	}
 
 	brokerConf := func(i int) []string {
-		return append(member(i), "httpPort=0")
+		lines := append(member(i), "httpPort=0")
+		if s.Rests {
+			// It serves a whole run, so it deletes its log between loads, and has the segments of short rounds.
+			lines = slices.Concat(lines, retention(0), []string{"mappedFileSizeCommitLog=67108864"})
+		}
+		return lines
 	}
 	command := func(kind, conf string) *exec.Cmd {
 		cmd := exec.CommandContext(context.WithoutCancel(ctx), programs[kind], "-c", conf)

@@ -1,4 +1,5 @@
 // Package rocketmq starts Apache RocketMQ. It is loaded as ours is, by package wire through our Go client.
+// java.go loads either broker through Apache's Java client instead.
 package rocketmq
 
 import (

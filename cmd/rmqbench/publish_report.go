@@ -46,6 +46,9 @@ func (p publication) writeReport(stderr io.Writer, source string) error {
 		filepath.Join(docs, performance.ChartFile):   r.Chart,
 		filepath.Join(docs, performance.ArchiveFile): copyOf(packed),
 	}
+	if chart := r.Durability(); chart != nil {
+		renderers[filepath.Join(docs, performance.DurabilityFile)] = chart
+	}
 	if p.overview != "" {
 		page, err := needSection("overview", p.overview, overviewSection)
 		if err != nil {

@@ -15,6 +15,7 @@ import (
 
 	"rmq/cmd/rmqbench/internal/outage"
 	"rmq/cmd/rmqbench/internal/performance"
+	"rmq/internal/factor"
 	"rmq/results"
 	"rmq/results/resultstest"
 )
@@ -33,7 +34,7 @@ func runMake(t *testing.T, args ...string) string {
 // plannedCells returns the cells that make report measures in a step.
 func plannedCells(t *testing.T, step string) []results.Cell {
 	t.Helper()
-	out := runMake(t, "-s", "-o", "report-peers", "report-"+step, `MEASURE=printf '%s\n'`, "REPORT_DIR="+t.TempDir())
+	out := runMake(t, "-s", "-o", "report-peers", "report-"+step, "STEPS="+step, `MEASURE=printf '%s\n'`, "REPORT_DIR="+t.TempDir())
 
 	var f runFlags
 	f.declare(pflag.NewFlagSet(step, pflag.ContinueOnError))
@@ -47,10 +48,10 @@ func plannedCells(t *testing.T, step string) []results.Cell {
 	return cells
 }
 
-// Proves that make report measures no cell twice.
+// Proves that make report measures no cell twice beside other systems.
 func TestReportMeasuresEachCellOnce(t *testing.T) {
 	steps := map[string]string{}
-	for _, step := range []string{"brokers", "batching", "steady", "engine", "reads"} {
+	for _, step := range []string{"java", "brokers", "brokers-durable", "batching", "steady", "engine", "reads"} {
 		cells := plannedCells(t, step)
 		require.NotEmpty(t, cells, step)
 		for _, c := range cells {
@@ -58,6 +59,16 @@ func TestReportMeasuresEachCellOnce(t *testing.T) {
 			steps[c.ID()] = step
 		}
 	}
+}
+
+// Proves that a resumed report spends no second budget on a complete step, unless it is asked to.
+func TestReportSkipsCompleteSteps(t *testing.T) {
+	dir := t.TempDir()
+	_, err := resultstest.Write(filepath.Join(dir, "java"), resultstest.Known(plannedCells(t, "java")[:1], 1, knownSpeeds))
+	require.NoError(t, err)
+	args := []string{"-s", "-o", "report-peers", "report-java", "MEASURE=echo", "REPORT_DIR=" + dir}
+	assert.Empty(t, runMake(t, args...))
+	assert.Contains(t, runMake(t, append(args, "BUDGET=1h")...), "--budget=1h")
 }
 
 // Proves that make report puts a single run into a section, so that it cannot replace the performance page.
@@ -79,7 +90,7 @@ func TestReportOfOneRun(t *testing.T) {
 // knownSpeeds has rmq at twice the throughput of its rivals and half their latency, but for the cases below.
 func knownSpeeds(c results.Cell, round int) resultstest.Truth {
 	t := resultstest.Truth{PerS: 100e3, P99US: 2000}
-	if c.Driver == "ours" {
+	if factor.IsRMQ(c.Driver) {
 		t = resultstest.Truth{PerS: 200e3, P99US: 1000}
 	}
 	switch {
@@ -109,8 +120,19 @@ func knownSpeeds(c results.Cell, round int) resultstest.Truth {
 func knownReport(t *testing.T) (dir string, brokers *results.Store) {
 	t.Helper()
 	dir = t.TempDir()
-	brokers, err := resultstest.Write(filepath.Join(dir, "brokers"), resultstest.Known(plannedCells(t, "brokers"), 2, knownSpeeds))
-	require.NoError(t, err)
+	write := func(step string, more ...results.Cell) *results.Store {
+		st, err := resultstest.Write(filepath.Join(dir, step), resultstest.Known(append(plannedCells(t, step), more...), 2, knownSpeeds))
+		require.NoError(t, err)
+		return st
+	}
+	brokers = write("brokers")
+	// As in older archives, one table has rmq at full speed and its rivals only at a fixed rate.
+	synced := plannedCells(t, "modes-waiting")[0]
+	synced.Flush = "sync"
+	write("brokers-durable", synced)
+	for _, step := range []string{"java", "modes-waiting", "modes-link", "modes-streaming"} {
+		write(step)
+	}
 
 	cuts := results.PowerCuts{Version: "0.1.0", Started: resultstest.Epoch, Sysctl: map[string]string{"vm.dirty_expire_centisecs": "60000"}}
 	for name, trial := range map[string]results.CutTrial{
@@ -165,6 +187,7 @@ func TestReportOfKnownResults(t *testing.T) {
 		"| throughput, 4 × 256 | page cache, majority | 200 k msg/s | nats, 155 k msg/s | undecided, 1.38 ×",
 		"| p99 of the modest producer | page cache, 1 node | failed | kafka, 2 ms | undecided, no figure to compare |",
 		"0.90 (0.90–0.90) at 64 × 1, 0.50 (0.50–0.50) over a 1 ms link | holds; over the link not reproduced |",
+		"| throughput, 64 × 1 | fsync, 1 node | 200 k msg/s | rocketmq-java, 100 k msg/s | better: rmq wins, 2.00 ×",
 		"two of rmq have 0.80 (0.80–0.80)",
 		"pulsar, sync flush: 40 k (40.0–40.0) at 4 × 256, p50 1 ms; a lower bound | undecided |",
 		"| DLedger | 8 s | 9 s | 0 | 3 |",

@@ -29,10 +29,14 @@ func subject(c report.Contest) string {
 	return text
 }
 
-// contests returns the comparisons with other brokers.
-func (r *Report) contests() page.Rows {
-	runs := []*report.Renderer{r.runs[brokers], r.runs[batching], r.runs[steady]}
-	runs = slices.DeleteFunc(runs, func(run *report.Renderer) bool { return run == nil })
+// contests returns the comparisons with other brokers in some steps.
+func (r *Report) contests(steps ...string) page.Rows {
+	var runs []*report.Renderer
+	for _, step := range steps {
+		if run := r.runs[step]; run != nil {
+			runs = append(runs, run)
+		}
+	}
 	t := report.ContestRows(runs, subject)
 	return rows(t[1:]).under(t[0]...)
 }

@@ -70,9 +70,19 @@ func (r *Report) one(step string, l levels) cell {
 	return cell{CellSummary: &results.CellSummary{}}
 }
 
-// broker returns a cell of the step brokers.
+// firstOf returns a cell of the first step that has one.
+func (r *Report) firstOf(l levels, steps ...string) (c cell) {
+	for _, step := range steps {
+		if c = r.one(step, l); c.Reps > 0 {
+			break
+		}
+	}
+	return c
+}
+
+// broker returns a cell of the comparison of brokers.
 func (r *Report) broker(driver string, l levels) cell {
-	return r.one(brokers, l.with("driver", driver))
+	return r.firstOf(l.with("driver", driver), brokers, durable)
 }
 
 // ours is the driver of rmq's brokers.
@@ -137,7 +147,7 @@ func countWithSpread(e results.Estimate) string {
 
 // against returns the verdict on c against a cell of the same step. It has no rounds if either has no figure.
 func (c cell) against(base cell, metric string) results.Decision {
-	if !c.usable() || !base.usable() {
+	if !c.usable() || !base.usable() || c.run != base.run {
 		return results.Decision{}
 	}
 	m, _ := results.MetricByName(metric) // it exists

@@ -183,7 +183,7 @@ func (r *Report) flushLoss() (evidence, outcome string) {
 }
 
 func (r *Report) masters() (evidence, outcome string) {
-	share := r.broker(ours, streaming.with("masters", "2")).share(r.broker(ours, streaming))
+	share := r.mode(streaming.with("masters", "2"), "async", modes.None).share(r.mode(streaming, "async", modes.None))
 	evidence = fmt.Sprintf("two of rmq have %s of the throughput of one at 4 × 256, but share %s and one disk: "+
 		"that shows their overhead, not what a second machine adds", ratioText(share), r.cores())
 	if outcome = isBetter(share); outcome == fails || outcome == open {

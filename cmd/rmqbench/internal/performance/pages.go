@@ -16,9 +16,10 @@ import (
 
 // The files that belong to the page, relative to its directory.
 const (
-	TablesFile  = "reference/measurements.md"
-	ChartFile   = "topics.svg"
-	ArchiveFile = "report" + results.ArchiveSuffix
+	TablesFile     = "reference/measurements.md"
+	ChartFile      = "topics.svg"
+	DurabilityFile = "durability.svg"
+	ArchiveFile    = "report" + results.ArchiveSuffix
 )
 
 //go:embed *.tmpl
@@ -36,12 +37,22 @@ func (r *Report) Overview(w io.Writer) error { return r.fill(w, "overview.tmpl")
 // Chart writes [ChartFile].
 func (r *Report) Chart(w io.Writer) error { return report.RateLines(w, "topics", r.topics.Lines) }
 
+// Durability returns the function that writes [DurabilityFile], or nil if that step was not measured.
+func (r *Report) Durability() func(io.Writer) error {
+	if r.runs[durability] == nil {
+		return nil
+	}
+	return r.runs[durability].Durability
+}
+
 func (r *Report) fill(w io.Writer, name string) error {
 	t, err := template.New(name).Funcs(template.FuncMap{
 		"day":     func() string { return r.started.UTC().Format(time.DateOnly) },
 		"version": func() string { return r.version },
 		"machine": func() string { return machineOf(r.env) },
 		"env":     func() *results.Env { return r.env },
+		"has":     func(step string) bool { return r.runs[step] != nil },
+		"output":  r.output,
 		"rounds":  r.rounds,
 		"command": r.command,
 		"table":   rows.under,
@@ -100,16 +111,20 @@ func (r *Report) cores() string {
 	return counted(r.env.Host.CPUs, "core")
 }
 
-// rounds describes the rounds of the cells of a step that have a rate: "6 rounds of 2 s".
+// rounds describes the rounds of the cells of a step that have a rate: "4 to 9 rounds of 2 s".
 func (r *Report) rounds(step, rate string) string {
-	most := 0
+	var counts []int
 	for _, c := range r.all(step, levels{"rate": rate}) {
-		most = max(most, c.Reps)
+		counts = append(counts, c.Reps)
 	}
-	if most == 0 {
+	if len(counts) == 0 {
 		return "no rounds"
 	}
-	return fmt.Sprintf("%s of %g s", counted(most, "round"), r.runs[step].Run().Manifest.DurS)
+	text := fmt.Sprintf("%s of %g s", counted(slices.Max(counts), "round"), r.runs[step].Run().Manifest.DurS)
+	if least := slices.Min(counts); least < slices.Max(counts) {
+		return fmt.Sprintf("%d to %s", least, text)
+	}
+	return text
 }
 
 func (r *Report) cutLoad(step string) string {
@@ -130,6 +145,16 @@ func (r *Report) command(step string) string {
 		}
 	}
 	return strings.Join(words, " ")
+}
+
+// output returns the text that the command of a step has printed.
+func (r *Report) output(step string) (string, error) {
+	if r.runs[step] == nil {
+		return notMeasured, nil
+	}
+	var b strings.Builder
+	err := r.runs[step].Text(&b)
+	return strings.Trim(b.String(), "\n"), err
 }
 
 // usualLevels removes the levels that nearly every cell has from their names. tables.tmpl states them once.

@@ -8,7 +8,7 @@
 //	cells           find a cell, and print its figures
 //	pages           fill the templates; the conditions and the full tables
 //	storage         modes, ways to write and read, other logs
-//	brokers         verdicts against rivals, memory, the modest producer
+//	brokers         verdicts against rivals, memory, the low-rate producer
 //	faults          failover and power cuts
 //	claims          verdicts on the claims of RocketMQ's guides
 package performance
@@ -30,7 +30,16 @@ import (
 
 // The steps of bench/report.mk. Each is a directory.
 const (
-	brokers  = "brokers"
+	mainCommand = "main"
+	durability  = "durability"
+
+	modesWaiting   = "modes-waiting"
+	modesLink      = "modes-link"
+	modesStreaming = "modes-streaming"
+
+	java     = "java"
+	brokers  = "brokers" // in older archives it also has the cells of durable and of the modes
+	durable  = "brokers-durable"
 	batching = "batching"
 	steady   = "steady"
 	engine   = "engine"
@@ -47,7 +56,10 @@ const (
 )
 
 var (
-	runSteps      = []string{brokers, batching, steady, engine, reads}
+	runSteps = []string{
+		brokers, durable, java, batching, steady, engine, reads,
+		mainCommand, durability, modesWaiting, modesLink, modesStreaming,
+	}
 	failoverSteps = []string{failoverRaft, failoverSlave}
 	cutSteps      = []string{cutAsync, cutSync, cutGroup}
 	allSteps      = slices.Concat(runSteps, failoverSteps, cutSteps, []string{topics, failoverSystems})

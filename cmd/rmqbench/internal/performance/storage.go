@@ -19,7 +19,8 @@ var replications = []struct{ name, waitsFor string }{
 }
 
 func (r *Report) mode(load levels, flush, repl string) cell {
-	return r.broker(ours, load.with("flush", flush).with("repl", repl))
+	l := load.with("driver", ours).with("flush", flush).with("repl", repl)
+	return r.firstOf(l, modesWaiting, modesLink, modesStreaming, brokers)
 }
 
 func (r *Report) modeRows() (t rows) {

@@ -11,9 +11,12 @@ import java.net.Socket;
 import java.util.ArrayList;
 import java.util.Base64;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.Executor;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.LinkedBlockingQueue;
@@ -35,6 +38,7 @@ import org.apache.rocketmq.common.message.MessageQueue;
 public class Clients {
     private final BlockingQueue<String> responses = new LinkedBlockingQueue<>();
     private final Map<String, ExecutorService> senders = new HashMap<>(); // a thread for each synchronous producer
+    private final Set<String> topics = new HashSet<>();
     private String nameServer;
     private DefaultMQProducer producer; // shared by the threads
     private DefaultMQPushConsumer consumer;
@@ -86,8 +90,7 @@ public class Clients {
     private void handle(String[] words) throws MQClientException {
         switch (words[0]) {
             case "open" -> open(JSON.parseObject(words[1]));
-            case "send" -> senders.computeIfAbsent(words[2], lane -> Executors.newSingleThreadExecutor())
-                .execute(() -> send(words[1], words[3], words[5]));
+            case "send" -> sender(words[2], words[3]).execute(() -> send(words[1], words[3], words[5]));
             case "follow" -> follow(words[1], JSON.parseObject(words[2]));
             default -> responses.add("error unknown request " + words[0]);
         }
@@ -98,9 +101,20 @@ public class Clients {
         if (request.getIntValue("queues") > 0) { // the connection of a consumer names none
             producer = new DefaultMQProducer("rmqbench");
             producer.setNamesrvAddr(nameServer);
+            // A stall must count as latency. A retry would store a duplicate, which the audit blames on the broker.
+            producer.setSendMsgTimeout(30_000);
+            producer.setRetryTimesWhenSendFailed(0);
             producer.start();
         }
         responses.add("ready {}");
+    }
+
+    /** The first message of a topic goes alone. Otherwise every thread would look the route up, one after the other. */
+    private Executor sender(String lane, String topic) {
+        if (topics.add(topic)) {
+            return Runnable::run;
+        }
+        return senders.computeIfAbsent(lane, unused -> Executors.newSingleThreadExecutor());
     }
 
     private void send(String id, String topic, String body) {

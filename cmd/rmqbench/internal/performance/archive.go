@@ -133,6 +133,9 @@ func archiveOf(dir string) (io.Reader, error) {
 	}
 	var b bytes.Buffer
 	measurements := int64(len(slices.Concat(m.Order...)))
+	if filepath.Base(dir) == durability {
+		measurements *= 2 // each of its rounds has two loads
+	}
 	// Long measurements have more events.
 	most := (bytesPerRun + bytesPerMeasurement*measurements) * max(1, int64(m.DurS/10))
 	if err := store.Archive(&b, most); err != nil {

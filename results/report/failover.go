@@ -247,7 +247,7 @@ func (r *Failover) notes() []string {
 
 	for e, trials := range groupBy(r.f.Trials, func(t *results.FailoverTrial) string { return t.Event }) {
 		if n := len(filter(trials, func(t *results.FailoverTrial) bool { return t.Void == "" })); n < results.Enough(e) {
-			ns = append(ns, fmt.Sprintf("%s: %s that count, a claim takes %d: indicative",
+			ns = append(ns, fmt.Sprintf("%s: %s counted; a reliable figure needs %d",
 				eventTitles[e], count(n, "trial"), results.Enough(e)))
 		}
 		// Losses between trials and damage belong to no event, so they rule out this claim for all of them.

@@ -186,15 +186,19 @@ func (x *trial) event(name string, lasts time.Duration) *node {
 	x.lab.Freeze = lasts
 	_, err := x.lab.Strike(x.Context(), name)
 	require.NoError(x, err)
+	x.l.fault() // the leader has acknowledged messages while it was looked for
 	if x.raft {
 		x.resumes(15 * time.Second)
 	}
 	time.Sleep(lasts)
 	require.NoError(x, x.lab.Heal(x.Context()))
 	if x.raft {
+		// A group must survive the leader's return, but that wait is no failover time.
 		x.l.fault()
+		x.nextAck(15 * time.Second)
+	} else {
+		x.resumes(15 * time.Second)
 	}
-	x.resumes(15 * time.Second)
 	x.l.awaitAcks(x, 50)
 	return x.c.brokers[slices.Index(x.lab.Nodes, x.lab.Struck)]
 }

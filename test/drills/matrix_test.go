@@ -326,12 +326,19 @@ func (x *trial) strike() {
 // resumes waits for the next ack and keeps how long it took.
 func (x *trial) resumes(patience time.Duration) time.Duration {
 	x.Helper()
+	took := x.nextAck(patience)
+	x.run.RTO = append(x.run.RTO, float64(took.Microseconds())/1000)
+	return took
+}
+
+// nextAck waits for the first ack after the fault, and returns how long it took.
+func (x *trial) nextAck(patience time.Duration) time.Duration {
+	x.Helper()
 	var took time.Duration
 	labtest.Eventually(x, patience, "messages are acknowledged again", func() (ok bool) {
 		took, ok = x.l.resumed()
 		return ok
 	})
-	x.run.RTO = append(x.run.RTO, float64(took.Microseconds())/1000)
 	return took
 }
 

@@ -27,7 +27,7 @@ within = $(if $(FIXED),--reps=$(REPS) --duration=2s --warmup=500ms,--budget=$(or
 
 # Pulsar, and replicas under a pipelined load, cannot be measured in short turns. All cells of a run share one method,
 # so these have steps of their own.
-LONG = --duration=$(or $(DURATION),5s)
+LONG_ROUNDS = --duration=$(or $(DURATION),5s)
 
 # These sections are parts of the section "brokers".
 IN_BROKERS = benchmarks streaming end-to-end modes
@@ -65,7 +65,7 @@ STEP_java = run --driver=rocketmq-java,ours-java --rate=max --also=--flush=sync 
 STEP_modes-waiting   = $(AT_FULL_SPEED) $(ALL_MODES) --load=waiting $(call within,2m) $(REPORT_FLAGS)
 STEP_modes-link      = $(AT_FULL_SPEED) --driver=ours --load=waiting --repl=async,sync,raft --link-delay=1ms $(call within,90s) $(REPORT_FLAGS)
 STEP_modes-streaming = $(AT_FULL_SPEED) $(ALL_MODES) --load=streaming --also='--flush=async --repl=none --masters=2' \
-	$(call within,7m) $(LONG) --warmup=500ms --search=0s $(REPORT_FLAGS)
+	$(call within,7m) $(LONG_ROUNDS) --warmup=500ms --search=0s $(REPORT_FLAGS)
 
 # All loads of a durability class are in one step, so that each JVM warms up once.
 STEP_brokers = $(AT_FULL_SPEED) $(CACHED_ONE) --load=waiting,streaming,neighbour --also='$(AT_LOW_RATE)' --also='$(END_TO_END)' \
@@ -74,7 +74,7 @@ STEP_brokers = $(AT_FULL_SPEED) $(CACHED_ONE) --load=waiting,streaming,neighbour
 # The p99 at a fixed rate would take half of this budget, so it gets more rounds only with BUDGET or REPS.
 STEP_brokers-durable = $(AT_FULL_SPEED) $(SYNCED_ONE) --load=streaming --also='$(AT_LOW_RATE)' \
 	--also='$(CACHED_THREE)' --also='$(CACHED_THREE) $(AT_LOW_RATE)' --also='$(SYNCED_THREE)' --also='$(SYNCED_THREE) $(END_TO_END)' \
-	$(call within,18m) $(LONG) $(if $(BUDGET)$(FIXED),,--schedule-reps=$(HALF)) $(REPORT_FLAGS)
+	$(call within,18m) $(LONG_ROUNDS) $(if $(BUDGET)$(FIXED),,--schedule-reps=$(HALF)) $(REPORT_FLAGS)
 
 STEP_batching = run $(WITH_KAFKA) --producers=4 --window=4096 --rate=max --size=100B,1KiB --also='--size=100B --consumers=2' \
 	$(call within,5m) --warmup=500ms

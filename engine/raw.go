@@ -20,7 +20,11 @@ func (s *Store) AppendRaw(ctx context.Context, pos int64, b []byte) error {
 		return err
 	}
 	s.log.WakeWriter()
-	return s.log.Ackable.Wait(ctx, pos+int64(len(b)))
+	if err := s.log.Ackable.Wait(ctx, pos+int64(len(b))); err != nil {
+		return err
+	}
+	s.log.PublishVisible() // the writer does so only after it has woken this call
+	return nil
 }
 
 // WriteRaw is AppendRaw that returns when the bytes are in the page cache, whatever the flush mode, and

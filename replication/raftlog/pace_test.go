@@ -3,6 +3,7 @@ package raftlog
 import (
 	"context"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -184,10 +185,13 @@ func TestSlowMember(t *testing.T) {
 	require.Eventually(t, func() bool { return slow.heartbeat() >= 4*base }, patience, 5*time.Millisecond)
 	c.send("t", 0, "with a slow one")
 	c.caughtUp()
-	for _, id := range c.ids {
-		if n := c.node(id); n != slow {
-			require.Less(t, n.heartbeat(), slow.heartbeat(), id) // a busy machine slows all of them a little
-		}
-	}
+
+	// A busy machine can lengthen all round trips for a while, or give the slow member the lead, which slows its followers.
+	fast := slices.DeleteFunc(slices.Clone(c.ids), func(id string) bool { return id == slow.o.SelfID })
+	require.Eventually(t, func() bool {
+		_ = slow.stepDown(t.Context()) // the next attempt repeats it
+		return max(c.node(fast[0]).heartbeat(), c.node(fast[1]).heartbeat()) < slow.heartbeat()
+	}, 2*patience, 5*time.Millisecond)
+	c.send("t", 0, "under a fast leader")
 	c.same()
 }

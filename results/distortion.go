@@ -42,6 +42,9 @@ var distortions = []distortion{
 // affects reports whether half of the rounds of some figure have the distortion. Fewer hardly move a median.
 func (d distortion) affects(r *Run) bool {
 	for _, c := range r.Cells {
+		if c.Cell.Fault() == FaultPowerCut && slices.Contains(d.gates, nameForeignCPU) {
+			continue // the simulated drive counts as other work
+		}
 		for _, part := range []Part{PartClosed, PartOpen} {
 			var hit, rounds int
 			for _, rep := range c.Reps {

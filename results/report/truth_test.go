@@ -183,6 +183,16 @@ func TestTroublesAreTrue(t *testing.T) {
 	}
 }
 
+// Proves that the work of the simulated drive is not blamed on a busy machine.
+func TestDriveIsNoOtherWork(t *testing.T) {
+	for fault, blamed := range map[string]bool{results.FaultKill: true, results.FaultPowerCut: false} {
+		o := oneCell()
+		o.Cells[0] = o.Cells[0].With(map[string]string{results.FactorFault: fault})
+		o.Edit = func(r *results.Rep) { r.Closed.Resources.ForeignCPUS = new(r.Closed.MeasuredS) }
+		require.Equal(t, blamed, len(open(t, o).Run().Distortions()) > 0, fault)
+	}
+}
+
 // Proves that a system is better only if it beats each rival, that rivals share the risk of a loss,
 // and that a latency counts only if it was sustained.
 func TestWinsAreTrue(t *testing.T) {

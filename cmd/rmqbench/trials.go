@@ -42,6 +42,7 @@ func (f *trialFlags) borrow(cmd *cobra.Command, stdout io.Writer, common, more s
 	for name := range strings.FieldsSeq("set segment seed out label " + more) {
 		cmd.Flags().AddFlag(f.all.Lookup(name))
 	}
+	f.all.Lookup(results.FactorObjective).Hidden = true // planTrials names the command that takes it
 	f.redefine("out", "", "`directory` for the results (default results/"+cmd.Name()+"-TIME)")
 	cmd.SetUsageFunc(func(cmd *cobra.Command) error { return writeUsage(cmd, strings.Fields(common), report.Width(stdout)) })
 }

@@ -185,7 +185,7 @@ func TestReportOfKnownResults(t *testing.T) {
 		"| throughput, 4 × 256 | page cache, 1 node | 200 k msg/s | kafka, 100 k msg/s | better: rmq wins, 2.00 × (2.00 to 2.00) |",
 		"| throughput, 4 × 256 | fsync, 1 node | 200 k msg/s | kafka, 400 k msg/s | worse: rmq loses, 0.50 × (0.50 to 0.50) |",
 		"| throughput, 4 × 256 | page cache, majority | 200 k msg/s | nats, 155 k msg/s | undecided, 1.38 ×",
-		"| p99 of the modest producer | page cache, 1 node | failed | kafka, 2 ms | undecided, no figure to compare |",
+		"| p99 of the low-rate producer | page cache, 1 node | failed | kafka, 2 ms | undecided, no figure to compare |",
 		"0.90 (0.90–0.90) at 64 × 1, 0.50 (0.50–0.50) over a 1 ms link | holds; over the link not reproduced |",
 		"| throughput, 64 × 1 | fsync, 1 node | 200 k msg/s | rocketmq-java, 100 k msg/s | better: rmq wins, 2.00 ×",
 		"two of rmq have 0.80 (0.80–0.80)",

@@ -27,7 +27,7 @@ var (
 	toConsumer    = ofOwnCell(results.MetricE2EP99)
 	catchUp       = ofOwnCell(results.MetricCatchUp)
 	duringCatchUp = ofOwnCell(results.MetricCatchUpP99)
-	ofNeighbour   = figure{metricNamed(results.MetricNeighbourP99), "p99 of the modest producer", servedCell}
+	ofNeighbour   = figure{metricNamed(results.MetricNeighbourP99), "p99 of the low-rate producer", servedCell}
 )
 
 // servedCell returns a cell whose modest producer had no failed send: a system that rejects some can be quick with the rest.

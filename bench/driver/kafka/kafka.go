@@ -320,7 +320,7 @@ func (k *client) connect(linger time.Duration, more ...kgo.Opt) (peer.Producer, 
 type producer struct{ c *kgo.Client }
 
 func (p *producer) Send(m *peer.Message) {
-	record := &kgo.Record{Topic: m.Topic, Partition: m.Queue, Value: m.Body} // only a replay heeds the partition
+	record := &kgo.Record{Topic: m.Topic, Partition: m.Queue, Value: m.Body} // only replays and probes heed the partition
 	p.c.Produce(context.Background(), record, func(_ *kgo.Record, err error) {
 		m.Done(err)
 	})

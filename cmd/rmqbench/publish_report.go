@@ -1,6 +1,8 @@
 package main
 
 import (
+	"bytes"
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -8,6 +10,7 @@ import (
 
 	"rmq/cmd/rmqbench/internal/performance"
 	"rmq/results"
+	"rmq/results/report"
 )
 
 // writeReport publishes the directory of make report, or its archive: the page, the files beside it, and the overview.
@@ -54,7 +57,24 @@ func (p publication) writeReport(stderr io.Writer, source string) error {
 		if err != nil {
 			return err
 		}
-		renderers[p.overview] = inSection(page, overviewSection, r.Overview)
+		if page, err = fillReadme(page, r); err != nil {
+			return usage("--overview=%s: %v", p.overview, err)
+		}
+		renderers[p.overview] = copyOf(page)
 	}
 	return writeFiles(stderr, source, renderers)
+}
+
+// fillReadme fills those of the README's sections that a page has.
+func fillReadme(page []byte, r *performance.Report) ([]byte, error) {
+	for _, section := range performance.ReadmeSections {
+		var filled bytes.Buffer
+		switch err := inSection(page, section, r.Section(section))(&filled); {
+		case err == nil:
+			page = filled.Bytes()
+		case !errors.Is(err, report.ErrNoSection):
+			return nil, err
+		}
+	}
+	return page, nil
 }

@@ -116,8 +116,6 @@ func (c cell) show(figure string) string {
 
 func (c cell) throughput() string { return c.show(countWithSpread(c.Rate)) }
 
-func (c cell) rate() string { return c.show(results.FormatRate(c.Rate.Median)) }
-
 // rankedThroughput marks a figure that may be too low for a comparison of systems.
 func (c cell) rankedThroughput() string {
 	if c.usable() && !c.Ranked() {

@@ -31,7 +31,7 @@ func TestNothingMeasured(t *testing.T) {
 		_, verdict := c.judge(&r)
 		assert.Equal(t, notMeasured, verdict, c.text)
 	}
-	for _, write := range []func(io.Writer) error{r.Page, r.Tables, r.Overview, r.Chart} {
+	for _, write := range []func(io.Writer) error{r.Page, r.Tables, r.Section("overview"), r.Section("output"), r.Chart} {
 		require.NoError(t, write(io.Discard))
 	}
 }

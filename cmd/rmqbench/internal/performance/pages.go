@@ -31,9 +31,6 @@ func (r *Report) Page(w io.Writer) error { return r.fill(w, "page.tmpl") }
 // Tables writes [TablesFile].
 func (r *Report) Tables(w io.Writer) error { return r.fill(w, "tables.tmpl") }
 
-// Overview writes the figures of the README.
-func (r *Report) Overview(w io.Writer) error { return r.fill(w, "overview.tmpl") }
-
 // Chart writes [ChartFile].
 func (r *Report) Chart(w io.Writer) error { return report.RateLines(w, "topics", r.topics.Lines) }
 
@@ -59,21 +56,20 @@ func (r *Report) fill(w io.Writer, name string) error {
 		"tables":  r.fullTables,
 
 		"modeRows":      r.modeRows,
-		"headlineRows":  r.headlineRows,
-		"waitingRate":   r.waitingRate,
 		"writeRows":     r.writeRows,
 		"readRows":      r.readRows,
 		"logRows":       r.logRows,
-		"fastestLog":    r.fastestLog,
 		"topicHeadline": func() string { return cmp.Or(r.topics.Headline, "Many topics were not measured.") },
 		"topicRate":     r.topicRate,
+
+		"headlineRows":    r.headlineRows,
+		"firstParagraphs": firstParagraphs,
 
 		"contests":      r.contests,
 		"memory":        r.memory,
 		"neighbourRows": r.neighbourRows,
 
 		"failoverRows":   r.failoverRows,
-		"idleFailover":   func() string { return cmp.Or(r.outages.Headlined().Headline, "Other brokers were not killed.") },
 		"loadedFailover": r.loadedFailover,
 		"cutRows":        r.cutRows,
 		"cutLoad":        r.cutLoad,

@@ -7,6 +7,7 @@
 //	report archive  read the steps; pack them into one file
 //	cells           find a cell, and print its figures
 //	pages           fill the templates; the conditions and the full tables
+//	readme          the README's sections, and its fixed list of comparisons
 //	storage         modes, ways to write and read, other logs
 //	brokers         verdicts against rivals, memory, the low-rate producer
 //	faults          failover and power cuts

@@ -33,6 +33,7 @@ var headlines = []headline{
 	{"pipelined sends", brokers, "throughput", "--load=streaming --rate=max"},
 	{"the same, three nodes with fsync", durable, "throughput", "--load=streaming --rate=max --flush=sync --repl=raft"},
 	{"large batches of 100 B messages", batching, "throughput", "--producers=4 --window=4096 --size=100B --rate=max"},
+	{"p99 at 1,000 msg/s", brokers, "p99 at", "--load=waiting --rate=1000"},
 	{"p99 of a producer beside a bulk job", brokers, "p99 of", "--load=neighbour"},
 }
 

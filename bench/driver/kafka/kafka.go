@@ -149,17 +149,13 @@ func (system) Start(ctx context.Context, s *peer.Server) error {
 				"socket.send.buffer.bytes=-1", "socket.receive.buffer.bytes=-1", "replica.socket.receive.buffer.bytes=-1",
 			)
 		}
-		if s.Rests {
-			// After a freeze the controller would fence brokers and lose its quorum. New topics would then have fewer
-			// leaders, and the JVMs would compile again.
-			for _, key := range []string{"broker.session.timeout.ms", "controller.quorum.fetch.timeout.ms"} {
-				lines = append(lines, key+"=86400000")
-			}
-		}
 		if s.Retain > 0 {
 			lines = append(lines, "log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=1000")
 		}
-		conf, err := s.Write(name+".properties", lines...)
+		// After a freeze the controller would fence brokers and lose its quorum. New topics would then have fewer
+		// leaders, and the JVMs would compile again.
+		noTimeouts := []string{"broker.session.timeout.ms=86400000", "controller.quorum.fetch.timeout.ms=86400000"}
+		conf, err := s.WriteResting(name+".properties", lines, noTimeouts)
 		if err != nil {
 			return err
 		}

@@ -27,3 +27,6 @@ func ShortStall(t *testing.T) {
 
 // Stop ends the processes of a server that a test has started itself.
 func (s *Server) Stop() error { return s.stop() }
+
+// KillForRestart does to a server what --kill does.
+func (s *Server) KillForRestart() error { return s.killForRestart() }

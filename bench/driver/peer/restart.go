@@ -17,10 +17,23 @@ func (s *session) restart(ctx context.Context) error {
 	if err := errors.Join(s.closeProducers(), s.disconnect()); err != nil {
 		return err
 	}
-	for _, p := range s.server.processes {
-		p.Kill()
+	if err := s.server.killForRestart(); err != nil {
+		return err
 	}
 	return s.cell.Restart(ctx, s.startAgain)
+}
+
+// killForRestart kills all processes, and restores their usual timeouts. A node may have to wait until its old session expires.
+func (s *Server) killForRestart() error {
+	for _, p := range s.processes {
+		p.Kill()
+	}
+	for name, lines := range s.afterKill {
+		if _, err := s.Write(name, lines...); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // startAgain starts the killed processes of the server, and returns when they acknowledge a message. Like a service manager,

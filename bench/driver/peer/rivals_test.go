@@ -64,6 +64,21 @@ func TestSettingsOfRivals(t *testing.T) {
 	}
 }
 
+// Proves that Kafka restarts with its default timeouts: its controller rejects a broker until the old session has expired.
+func TestKafkaAfterKill(t *testing.T) {
+	bin := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(bin, "java"), []byte(fakeJava), 0o755))
+	t.Setenv("PATH", bin+string(os.PathListSeparator)+os.Getenv("PATH"))
+	s := &peer.Server{Setting: peer.Setting{Nodes: 1}, Dir: t.TempDir(), Rests: true}
+	t.Cleanup(func() { require.NoError(t, s.Stop()) })
+	require.NoError(t, kafka.System.Start(t.Context(), s))
+	require.NoError(t, s.KillForRestart())
+	text, err := os.ReadFile(filepath.Join(s.Dir, "n0.properties"))
+	require.NoError(t, err)
+	require.Contains(t, string(text), "log.dirs=")
+	require.NotContains(t, string(text), "broker.session.timeout.ms")
+}
+
 // Proves that the nodes of Kafka start with the JVM that the report names, which is that of its own scripts.
 func TestKafkaJVM(t *testing.T) {
 	bin := t.TempDir()

@@ -40,6 +40,7 @@ type Server struct {
 	processes []*cluster.Process
 	compilers cluster.Compilers
 	commands  map[string]*exec.Cmd // by the names of processes
+	afterKill map[string][]string  // lines of configuration files, by their names
 	frozen    time.Time            // when it was last frozen
 	keep      bool                 // keep Dir after the processes have ended
 	dark      bool                 // they were killed, and none was started since
@@ -116,6 +117,18 @@ func (s *Server) Write(name string, lines ...string) (string, error) {
 	}
 	text := strings.Join(lines, "\n") + "\n"
 	return path, os.WriteFile(path, []byte(text), 0o644)
+}
+
+// WriteResting is Write with further lines for a server that [Server.Rests]. A restart after a kill goes without them.
+func (s *Server) WriteResting(name string, lines, resting []string) (string, error) {
+	if !s.Rests {
+		return s.Write(name, lines...)
+	}
+	if s.afterKill == nil {
+		s.afterKill = map[string][]string{}
+	}
+	s.afterKill[name] = lines
+	return s.Write(name, slices.Concat(lines, resting)...)
 }
 
 // Java returns a command that runs a main class with all jars in s.Home and a heap of fixed size.

@@ -216,3 +216,21 @@ func TestReportOfKnownResults(t *testing.T) {
 	require.ErrorContains(t, out.writeReport(io.Discard, dir), "step brokers: it is incomplete")
 	require.NoFileExists(t, out.page)
 }
+
+// Proves that a rival's point of another build is named, and that one of rmq is rejected.
+func TestPointOfAnotherBuild(t *testing.T) {
+	dir, _ := knownReport(t)
+	point := filepath.Join(dir, "topics", "kafka-1-0")
+	st, err := resultstest.Write(point, resultstest.Known(plannedCells(t, "batching")[:1], 1, knownSpeeds))
+	require.NoError(t, err)
+	m, err := st.Manifest()
+	require.NoError(t, err)
+	m.Version = "0.2.0"
+	require.NoError(t, st.WriteManifest(m))
+	page := textOf(t, publishReport(t, dir, emptyOverview), "docs/PERFORMANCE.md")
+	require.Contains(t, page, "0.2.0, measured these points of rivals: `kafka-1-0`.")
+
+	require.NoError(t, os.Rename(point, filepath.Join(dir, "topics", "lite-1-0")))
+	out := publication{page: filepath.Join(t.TempDir(), "PAGE.md")}
+	require.ErrorContains(t, out.writeReport(io.Discard, dir), "measure all with one build")
+}

@@ -61,6 +61,7 @@ func (r *Report) fill(w io.Writer, name string) error {
 		"logRows":       r.logRows,
 		"topicHeadline": func() string { return cmp.Or(r.topics.Headline, "Many topics were not measured.") },
 		"topicRate":     r.topicRate,
+		"otherBuilds":   func() map[string][]string { return r.otherBuilds },
 
 		"headlineRows":    r.headlineRows,
 		"firstParagraphs": firstParagraphs,

@@ -78,6 +78,8 @@ type Report struct {
 	version  string              // of all steps
 	started  time.Time           // of the first
 	env      *results.Env        // nil if no step has recorded it
+
+	otherBuilds map[string][]string // points of rivals in the step topics, by the version that measured them
 }
 
 // IsReport reports whether dir has steps of make report, and is not itself a run.
@@ -97,6 +99,8 @@ func Open(dir string) (*Report, error) {
 		failovers: map[string]*results.Failover{},
 		cuts:      map[string]*results.PowerCuts{},
 		commands:  map[string][]string{},
+
+		otherBuilds: map[string][]string{},
 	}
 	for _, step := range allSteps {
 		path := filepath.Join(dir, step)
@@ -180,7 +184,7 @@ func (r *Report) readTopics(dir string) error {
 		if err != nil {
 			return err
 		}
-		if err := r.noteRun(topics, run.Run()); err != nil {
+		if err := r.notePoint(filepath.Dir(manifest), run.Run()); err != nil {
 			return err
 		}
 	}
@@ -188,14 +192,32 @@ func (r *Report) readTopics(dir string) error {
 	return nil
 }
 
+// notePoint accepts a rival's point from another build, which the page then names. Each point is a run of its own,
+// so a fault in a rival's driver can be corrected without measuring everything again.
+func (r *Report) notePoint(name string, run *results.Run) error {
+	version := run.Manifest.Version
+	if r.version == "" || version == r.version || !sweep.OfRival(name) {
+		return r.noteRun(topics, run)
+	}
+	r.otherBuilds[version] = append(r.otherBuilds[version], name)
+	return r.noteMachine(run)
+}
+
 func (r *Report) noteRun(step string, run *results.Run) error {
+	if err := r.noteMachine(run); err != nil {
+		return err
+	}
+	return r.note(step, run.Manifest.Version, run.Manifest.Started, run.Manifest.Command)
+}
+
+func (r *Report) noteMachine(run *results.Run) error {
 	if r.env == nil {
 		r.env = run.Env
 	}
 	if run.Env != nil && machineOf(run.Env) != machineOf(r.env) {
 		return fmt.Errorf("it ran on %s, and other steps on %s: measure all on one machine", machineOf(run.Env), machineOf(r.env))
 	}
-	return r.note(step, run.Manifest.Version, run.Manifest.Started, run.Manifest.Command)
+	return nil
 }
 
 // note records the origin of a step.

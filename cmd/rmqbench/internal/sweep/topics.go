@@ -103,6 +103,11 @@ func Decades() []int { return slices.Clone(decades) }
 
 func (s *system) ours() bool { return s.driver == "wire" }
 
+// OfRival reports whether the directory of a point, such as kafka-1000-0, is that of another broker.
+func OfRival(point string) bool {
+	return slices.ContainsFunc(systems, func(s *system) bool { return !s.ours() && strings.HasPrefix(point, s.id+"-") })
+}
+
 func systemIDs() (ids []string) {
 	for _, s := range systems {
 		ids = append(ids, s.id)

@@ -202,6 +202,7 @@ func TestReportOfKnownResults(t *testing.T) {
 	assert.Contains(t, tables, "cannot open queue", "without the directory")
 	assert.Contains(t, tables, "| pulsar | – | – |", "at 64 × 1 it has only a fixed rate, which is not its throughput")
 	assert.Regexp(t, `(?s)^before\n.*64 threads \| 200 k msg/s \| rocketmq-java, 100 k msg/s.*bulk job \| failed.*\nafter\n$`, textOf(t, root, "README.md"))
+	assert.Regexp(t, `p99 at 1,000 msg/s \| \d.*--load=waiting --rate=1000`, textOf(t, root, "README.md"))
 	sameFiles(t, root, publishReport(t, filepath.Join(root, "docs", performance.ArchiveFile), emptyOverview))
 
 	// A report that is not one whole measurement writes nothing.

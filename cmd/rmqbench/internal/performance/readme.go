@@ -55,8 +55,10 @@ func (r *Report) headlineRows() (t rows) {
 		if run := r.runs[h.step]; run != nil {
 			all = run.Contests()
 		}
+		load := h.levels()
+		delete(load, "rate") // the contests of one load at several rates name the same cell
 		i := slices.IndexFunc(all, func(c report.Contest) bool {
-			return strings.HasPrefix(c.Figure, h.figure) && h.levels().match(c.Cell)
+			return strings.HasPrefix(c.Figure, h.figure) && load.match(c.Cell)
 		})
 		if i < 0 {
 			t.add(h.label, none, none, notMeasured, none)
@@ -77,7 +79,7 @@ func (r *Report) repeat(h headline) string {
 	for _, c := range r.all(h.step, h.levels()) {
 		drivers = append(drivers, c.Cell.Driver)
 	}
-	command := "rmqbench --driver=" + strings.Join(drivers, ",") + " " + h.flags
+	command := "bin/rmqbench --driver=" + strings.Join(drivers, ",") + " " + h.flags
 	if seconds := r.runs[h.step].Run().Manifest.DurS; seconds > bench.LongestInTurns.Seconds() {
 		command += fmt.Sprintf(" --duration=%gs --segment=64MiB", seconds)
 	}

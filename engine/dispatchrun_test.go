@@ -87,6 +87,9 @@ func TestBatchesAreDispatchedAsRuns(t *testing.T) {
 	var mu sync.Mutex
 	var heard []string
 	o.Events.Arrive = func(a *Arrival) {
+		if string(a.Topic) != "Topic0" || a.QueueID != 0 {
+			return // it shares the counter of the watched queue
+		}
 		mu.Lock()
 		defer mu.Unlock()
 		heard = append(heard, fmt.Sprintf("%d %s %d", a.QueueOffset, a.Properties.Get(message.PropUniqKey), a.TagsHash))

@@ -105,6 +105,7 @@ func TestQueueSyncFails(t *testing.T) {
 				if expired {
 					send(t, s, "old", 0, 1)
 					expireAll(t, s)
+					s.Hold(s.Appended()) // retention goes on, and by its clock the next messages have expired too
 				}
 				all := fill(t, s, 1, 300)
 				require.NoError(t, s.WaitDispatchedPos(t.Context(), s.Visible()))

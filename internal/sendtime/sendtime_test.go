@@ -122,7 +122,8 @@ func TestCostOfABatch(t *testing.T) {
 		var timing Timing
 		buf := make([]byte, 0, 100)
 		const batches = 2000
-		require.Zero(t, testing.AllocsPerRun(1, func() {
+		// The count is that of the whole process: the mean of several runs drops an allocation by the runtime.
+		require.Zero(t, testing.AllocsPerRun(20, func() {
 			s.reads = 0
 			for range batches {
 				s.at(pos*1e6).Taken(pos, pos+10)

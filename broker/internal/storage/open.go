@@ -225,7 +225,16 @@ func (svc *Service) openGroup(
 	} else {
 		ro.Listen = thisHost(ctx).memberAddress(ro.Peers[ro.SelfID], c.BindAddress)
 	}
-	return raftlog.Open(ctx, ro)
+	n, err := raftlog.Open(ctx, ro)
+	return n, closeAfter(err, ro.Listener)
+}
+
+// closeAfter closes l, which may be nil, if a log has failed to open, so that the next start can have the port.
+func closeAfter(err error, l net.Listener) error {
+	if err != nil && l != nil {
+		_ = l.Close() // a log that got as far as listening has closed it
+	}
+	return err
 }
 
 // GroupOptions returns the options of a group member's log. o has the options of its store.
@@ -278,7 +287,8 @@ func (svc *Service) openPair(
 		po.Listener = l
 		po.Secure = nil
 	}
-	return ha.Open(ctx, po)
+	s, err := ha.Open(ctx, po)
+	return s, closeAfter(err, po.Listener)
 }
 
 // pairOptions returns the options of a master's or slave's log. o has the options of its store.

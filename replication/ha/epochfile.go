@@ -83,7 +83,8 @@ func loadRecord(fsys vfs.FS, root string) (record, error) {
 	}
 	return record{}, fmt.Errorf("%s: %w: put a good copy there; "+
 		"or, if this broker has no master and no slaves, continue without it, which loses no message: "+
-		"'%s'; or move the whole directory away and let the node be filled from its peer",
+		"'%s'; or, once its peer is the master (mqadmin promote), "+
+		"move the whole directory away and start this node as a slave, to be filled from its peer",
 		name, err, command)
 }
 

@@ -4,9 +4,13 @@ package explore
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path"
+	"slices"
 	"strings"
+	"testing"
+	"time"
 
 	"rmq/internal/lab/fault"
 	"rmq/internal/vfs"
@@ -14,7 +18,7 @@ import (
 )
 
 // corrupt damages a file on the one bad drive of the world, whether its node runs or not. It spares the bytes of the log
-// that another node lacks, so the books excuse nothing for it.
+// that another node lacks and the last copy of a node's own file, so the books excuse nothing for it.
 func (w *world) corrupt() error {
 	if w.bad == nil {
 		w.bad = w.nodes[w.rng.IntN(len(w.nodes))]
@@ -42,10 +46,11 @@ func (w *world) corrupt() error {
 		if err != nil && damage == fault.Older {
 			continue
 		}
-		if path.Dir(name) == m.logDir() && !w.othersHave(m, name, was, damage) {
+		if path.Dir(name) == m.logDir() && !w.othersHave(m, name, was, damage) || m.isLastCopy(name) {
 			continue
 		}
 
+		m.corrupted = append(m.corrupted, name)
 		m.logHit = m.logHit || path.Dir(name) == m.logDir()
 		at := fault.Place(was, w.rng)
 		w.log.note("%s of %s: %s at %d", name, m.name, damage, at)
@@ -61,6 +66,75 @@ func (w *world) corrupt() error {
 		return err
 	}
 	return nil
+}
+
+// Each file of a pair is written again from the other. No replica has them.
+var (
+	epochFiles    = []string{"epochs", "epochs.copy"}
+	manifestFiles = []string{"manifest", "state"}
+)
+
+// isLastCopy reports whether the other file of a pair may be corrupt. TestExploreLastCopy has the loss of both.
+func (m *machine) isLastCopy(name string) bool {
+	for _, pair := range [][]string{epochFiles, manifestFiles} {
+		if i := slices.Index(pair, path.Base(name)); i >= 0 {
+			other := path.Join(path.Dir(name), pair[1-i])
+			return slices.Contains(m.corrupted, other) ||
+				slices.ContainsFunc(m.sectors, func(r vfstest.Rule) bool { return r.Match == other })
+		}
+	}
+	return false
+}
+
+// Proves that a master does not start with both files of a pair corrupt, and that its advice loses no message.
+func TestExploreLastCopy(t *testing.T) {
+	const dir = "/store/rmq/"
+	moveAside := func(names ...string) func(*machine) error {
+		return func(m *machine) (err error) {
+			for _, name := range names {
+				err = errors.Join(err, m.disk.Rename(dir+name, dir+name+".damaged"))
+			}
+			return err
+		}
+	}
+	refill := func(m *machine) (err error) {
+		if !m.w.set.topology.failsOver() {
+			err = m.w.promote()
+			m.index = len(m.w.nodes) // a slave, with a free id
+		}
+		time.Sleep(10 * time.Second)
+		return errors.Join(err, m.disk.RemoveAll("/store"))
+	}
+	for _, c := range []struct {
+		set    string
+		files  []string
+		advice string
+		follow func(*machine) error
+	}{
+		{"single", manifestFiles, "'mv /store/rmq/manifest ", moveAside(manifestFiles[0])},
+		{"dual", manifestFiles, "'mv /store/rmq/manifest ", moveAside(manifestFiles[0])},
+		{"failover", manifestFiles, "'mv /store/rmq/manifest ", moveAside(manifestFiles[0])},
+		{"single", epochFiles, "'mv /store/rmq/epochs ", moveAside(epochFiles...)},
+		{"dual", epochFiles, "mqadmin promote", refill},
+		{"failover", epochFiles, "move the whole directory away", refill},
+	} {
+		t.Run(c.set+","+path.Base(c.files[0]), func(t *testing.T) {
+			playSick(t, c.set+"+load", func(w *world) error {
+				time.Sleep(3 * time.Second)
+				m := w.leader()
+				m.kill()
+				for _, name := range c.files {
+					if err := vfs.ReplaceFile(m.disk, dir+name, []byte("noise")); err != nil {
+						return err
+					}
+				}
+				if err := m.start(); err == nil || !strings.Contains(err.Error(), c.advice) {
+					return broken("no advice", "the start does not name %q: %v", c.advice, err)
+				}
+				return c.follow(m)
+			})
+		})
+	}
 }
 
 // othersHave reports whether every other node has what a segment of m has, and makes their copies durable.

@@ -78,6 +78,8 @@ type machine struct {
 	rebooted bool      // the next process is the first after a power cut
 	met      time.Time // when it last had all that the leader had
 	forgot   bool      // a power cut has taken something that the others may count on it for
+
+	corrupted []string // files, since the last start
 }
 
 func newWorld(set switches, seed uint64) *world {
@@ -132,7 +134,8 @@ func (m *machine) settings() (*broker.Settings, error) {
 		values["dLegerPeers"] = "n0-10.0.0.1:10912;n1-10.0.0.2:10912;n2-10.0.0.3:10912"
 	}
 	if !m.w.set.topology.failsOver() && m.index > 0 {
-		values["brokerRole"], values["brokerId"], values["haMasterAddress"] = "SLAVE", strconv.Itoa(m.index), "10.0.0.1:10912"
+		peer := m.w.nodes[m.index-1]
+		values["brokerRole"], values["brokerId"], values["haMasterAddress"] = "SLAVE", strconv.Itoa(m.index), peer.addr+":10912"
 	}
 	var flags []config.Setting
 	for k, v := range values {
@@ -175,6 +178,7 @@ func (m *machine) start() error {
 	}
 	m.broker.Store(b)
 	m.rebooted = false
+	m.corrupted = nil
 	m.w.ended = slices.DeleteFunc(m.w.ended, func(x *machine) bool { return x == m })
 	return nil
 }

@@ -210,6 +210,7 @@ func (w *world) transaction(outcome message.SysFlag) {
 		"commitLogOffset", strconv.FormatInt(e.pos, 10), "commitOrRollback", strconv.Itoa(int(outcome)), "msgId", e.body))
 	if err == nil && end.Code == int32(protocol.ResponseSuccess) {
 		e.told = half
+		e.pos = max(e.pos, leader.status().Written-1) // the commit is a later record, and no producer here repeats it
 	}
 }
 

@@ -77,8 +77,12 @@ func (w *world) expectTakeover() {
 	}
 }
 
-// mayBeAlone reports whether a master may have acknowledged messages that the other node lacks.
+// mayBeAlone reports whether a master may have acknowledged messages with one copy. While its health says so, a
+// copy at the other node does not count: that node may not take over.
 func (m *machine) mayBeAlone() bool {
+	if strings.Contains(strings.Join(m.broker.Load().Notes(), "\n"), "with one copy") {
+		return true
+	}
 	st := m.status()
 	other := m.w.nodes[1-m.index].status()
 	return st.Role == replication.Leader && (other.Epoch != st.Epoch || other.Written < st.Confirm)

@@ -101,9 +101,16 @@ func (w *world) canWrite() bool {
 	return sound == len(w.nodes) && !w.apart || w.set.topology == raft && sound > len(w.nodes)/2
 }
 
+// outrunsSlave reports whether sends need a slave that cannot catch up before its disk is healed: a slow disk takes
+// seconds for each segment of 64 KiB, which is slower than the master fills them alone.
+func (w *world) outrunsSlave() bool {
+	slave := w.other()
+	return w.set.topology == dual && (w.set.small || w.set.tier) && slave != nil && slave.syncTime > 0
+}
+
 // checkProgress requires that a send succeeds soon while enough nodes can write.
 func (w *world) checkProgress() error {
-	if !w.canWrite() {
+	if !w.canWrite() || w.outrunsSlave() {
 		return nil
 	}
 	for began := time.Now(); w.send("progress", 0, 0, large).told != stored; time.Sleep(100 * time.Millisecond) {

@@ -23,11 +23,17 @@ echo "boot success, Server is now active, Kafka Server started"
 exec sleep 60
 `
 
+// useJava puts a script in the place of java.
+func useJava(t *testing.T, script string) {
+	t.Helper()
+	bin := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(bin, "java"), []byte(script), 0o755))
+	t.Setenv("PATH", bin+string(os.PathListSeparator)+os.Getenv("PATH"))
+}
+
 // Proves that servers of others start with the settings that make a comparison fair to them.
 func TestSettingsOfRivals(t *testing.T) {
-	bin := t.TempDir()
-	require.NoError(t, os.WriteFile(filepath.Join(bin, "java"), []byte(fakeJava), 0o755))
-	t.Setenv("PATH", bin+string(os.PathListSeparator)+os.Getenv("PATH"))
+	useJava(t, fakeJava)
 	for _, c := range []struct {
 		system peer.System
 		repl   string
@@ -66,9 +72,7 @@ func TestSettingsOfRivals(t *testing.T) {
 
 // Proves that Kafka restarts with its default timeouts: its controller rejects a broker until the old session has expired.
 func TestKafkaAfterKill(t *testing.T) {
-	bin := t.TempDir()
-	require.NoError(t, os.WriteFile(filepath.Join(bin, "java"), []byte(fakeJava), 0o755))
-	t.Setenv("PATH", bin+string(os.PathListSeparator)+os.Getenv("PATH"))
+	useJava(t, fakeJava)
 	s := &peer.Server{Setting: peer.Setting{Nodes: 1}, Dir: t.TempDir(), Rests: true}
 	t.Cleanup(func() { require.NoError(t, s.Stop()) })
 	require.NoError(t, kafka.System.Start(t.Context(), s))
@@ -81,10 +85,8 @@ func TestKafkaAfterKill(t *testing.T) {
 
 // Proves that the nodes of Kafka start with the JVM that the report names, which is that of its own scripts.
 func TestKafkaJVM(t *testing.T) {
-	bin := t.TempDir()
 	const java = "#!/bin/sh\ncase \"$*\" in *StorageTool*) exit ;; esac\necho \"$* Kafka Server started\"\nexec sleep 60\n"
-	require.NoError(t, os.WriteFile(filepath.Join(bin, "java"), []byte(java), 0o755))
-	t.Setenv("PATH", bin+string(os.PathListSeparator)+os.Getenv("PATH"))
+	useJava(t, java)
 	s := &peer.Server{Setting: peer.Setting{Nodes: 3}, Dir: t.TempDir()}
 	t.Cleanup(func() { require.NoError(t, s.Stop()) })
 	require.NoError(t, kafka.System.Start(t.Context(), s))

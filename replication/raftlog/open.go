@@ -155,5 +155,5 @@ func (n *Node) openLog() *storage.LogStore {
 
 // otherCopies is [engine.Options.Replicas].
 func (n *Node) otherCopies() []engine.Replica {
-	return n.replicas.Of(n.members.Others())
+	return n.replicas.Of(n.members.Others(n.openLog()))
 }

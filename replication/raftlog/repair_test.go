@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
@@ -447,6 +448,27 @@ func TestEmptyMemberIsNotAwaited(t *testing.T) {
 
 	c.start(c.ids[1])
 	require.NoError(t, c.start(c.ids[0]).Repair(t.Context(), at[3].Pos, 1))
+}
+
+// Proves that a member counts as a copy between the removal of its old incarnation and the addition of its new one.
+func TestRepairFromReturningMember(t *testing.T) {
+	t.Parallel()
+	c, sent, at := filledCluster(t, engine.SyncFlush)
+	leader, followers := c.leader(), c.followers()
+	returning := followers[0].o.SelfID
+	id := raft.ServerID(followers[0].net.Self())
+	c.stop(returning)
+	for _, step := range []raft.ConfigurationChangeCommand{raft.DemoteVoter, raft.RemoveServer} {
+		require.NoError(t, leader.change(leader.prop.current(), step, id, ""))
+	}
+	require.Eventually(t, func() bool { return len(leader.members.Servers()) == 2 }, time.Minute, time.Millisecond)
+	c.rot(leader.o.SelfID, at[3].Pos+1000, 1)
+	c.rot(followers[1].o.SelfID, at[3].Pos+1000, 1)
+	require.ErrorContains(t, leader.Repair(t.Context(), at[3].Pos, 1), returning+" at ")
+
+	c.start(returning)
+	require.Eventually(t, func() bool { return leader.Repair(t.Context(), at[3].Pos, 1) == nil }, time.Minute, time.Millisecond)
+	c.everything(leader, sent)
 }
 
 // Proves that members which have all lost their first segment do not take each other's zeros for a failing disk.

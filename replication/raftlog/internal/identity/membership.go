@@ -76,12 +76,23 @@ func (m *Membership) HasSelf() bool {
 }
 
 // Others returns the addresses of the other members by name. Until the log has been read, any configured or saved peer may
-// be a member.
-func (m *Membership) Others() map[string]string {
+// be a member. log is nil while it opens.
+func (m *Membership) Others(log *storage.LogStore) map[string]string {
 	addrs := addresses(m.Servers())
 	if len(addrs) == 0 {
 		maps.Copy(addrs, m.o.Peers)
 		maps.Copy(addrs, addresses(m.saved))
+	}
+	// A member that is being readmitted keeps its log, but is missing from one membership, which the view may still show.
+	for name, addr := range m.o.Peers {
+		if addrs[name] != "" || log == nil {
+			continue
+		}
+		if storage.Members(log).Returns(name) {
+			addrs[name] = addr
+		} else if listed, _ := Listed(log, name); listed != "" {
+			addrs[name] = listed
+		}
 	}
 	delete(addrs, m.o.Name)
 	return addrs

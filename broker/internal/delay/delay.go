@@ -30,6 +30,7 @@ type Service struct {
 	Schedule  *ScheduleService
 	Timer     *timer.Service
 	hasTimer  atomic.Bool      // a follower's log may grow before Load has made the timer
+	epoch     atomic.Int64     // in which delivery began
 	timerLate *stats.Histogram // how late timed messages were delivered
 
 	checkpointDue atomic.Bool // config/timercheck has to be written, even if the progress has not changed
@@ -144,6 +145,9 @@ func (svc *Service) Arrive(a *engine.Arrival) {
 
 // SetMaster implements [feature.Feature].
 func (svc *Service) SetMaster(master bool) {
+	if master {
+		svc.epoch.Store(svc.Role().Epoch)
+	}
 	svc.Schedule.SetMaster(master)
 	svc.Timer.SetMaster(master)
 }

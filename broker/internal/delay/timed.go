@@ -1,7 +1,9 @@
 package delay
 
 import (
+	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"rmq/broker/internal/clocks"
@@ -13,6 +15,7 @@ import (
 	"rmq/engine/format"
 	"rmq/message"
 	"rmq/remoting/protocol"
+	"rmq/replication"
 )
 
 // TimerName is the document with the progress of timed messages.
@@ -24,7 +27,7 @@ const rewriteShare = 2
 // newTimer makes the service that delivers timed messages.
 func (svc *Service) newTimer() (*timer.Service, error) {
 	s := timer.New(timer.Options{
-		Store:     timerStore{svc.Sound(), svc.Local(), svc.Store},
+		Store:     timerStore{svc.Sound(), svc.Local(), svc.Store, &svc.epoch},
 		Read:      svc.Read,
 		Queue:     svc.meta.HomeOf,
 		Deleted:   svc.meta.Deletions.Covers,
@@ -76,6 +79,17 @@ type timerStore struct {
 	timer.Store
 	local node.Store
 	whole node.Store // with the bucket
+	epoch *atomic.Int64
+}
+
+// SubmitFront appends only in the epoch in which delivery began. A delivery that a lost lead has left in doubt may be in
+// the log, where the timer looks only when it begins again. A mode of a user's own need not report a new epoch.
+func (s timerStore) SubmitFront(ctx context.Context, as []*engine.Append) (int, error) {
+	st := s.local.Status()
+	if (st.Role != replication.Leader || st.Epoch != s.epoch.Load()) && !st.Mode.Properties().Plugin() {
+		return 0, replication.ErrNotLeader
+	}
+	return s.Store.SubmitFront(ctx, as)
 }
 
 // of returns the store that has a topic.

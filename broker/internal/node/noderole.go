@@ -33,8 +33,9 @@ type roles struct {
 	status     replication.Status  // the newest
 	known      bool                // status is set
 	led        bool                // this process has led before that status
+	ledEpoch   int64               // the newest in which it has led
 	yielded    time.Time           // when this node last began to hand the lead over
-	deposed    *replication.Status // the newest with another leader, until NextRole is called
+	deposed    *replication.Status // the newest without the lead, until NextRole is called
 	leaderless time.Time           // since when no leader is known; zero while one is
 }
 
@@ -66,6 +67,16 @@ func (n *Node) ReportRole(st replication.Status) {
 	n.roles.led = n.roles.led || n.Leads()
 	if st.Role == replication.Follower && st.Leader != "" && st.Leader != st.ID {
 		n.roles.deposed = &st
+	}
+	// The log reports only its newest status, so a new epoch may be the only sign of a lost lead.
+	if st.Role == replication.Leader {
+		if n.roles.deposed == nil && n.roles.ledEpoch != 0 && n.roles.ledEpoch != st.Epoch {
+			n.roles.deposed = &replication.Status{
+				Mode: st.Mode, Role: replication.ReadOnly, ID: st.ID, Epoch: n.roles.ledEpoch,
+				Why: "it has lost the lead and regained it",
+			}
+		}
+		n.roles.ledEpoch = st.Epoch
 	}
 	n.roles.status = st
 	n.roles.known = true

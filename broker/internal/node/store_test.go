@@ -51,3 +51,18 @@ func TestNextRoleSkipsNoOtherLeader(t *testing.T) {
 	require.Equal(t, replication.Follower, n.NextRole().Role)
 	require.Equal(t, replication.Leader, n.NextRole().Role)
 }
+
+// Proves that a leader resigns between two of its epochs, although no report has shown another role.
+func TestNextRoleBetweenEpochs(t *testing.T) {
+	n := New(Environment{}, slog.New(slog.DiscardHandler), nil)
+	n.SetStage(Writing)
+	st := replication.Status{ID: "a", Role: replication.Leader, Leader: "a", Epoch: 1}
+	for range 2 {
+		n.ReportRole(st)
+		require.Equal(t, st, n.NextRole())
+	}
+	st.Epoch = 3
+	n.ReportRole(st)
+	require.NotEqual(t, replication.Leader, n.NextRole().Role)
+	require.Equal(t, st, n.NextRole())
+}

@@ -279,7 +279,7 @@ func (x *soak) failQueueSync() {
 // crowd makes all disks look nearly full: producers are refused, and everything else goes on.
 func (x *soak) crowd() {
 	x.Helper()
-	const refusal = "diskSpaceWarningLevelRatio"
+	const refusal = "full, appends are rejected above"
 	refused := func() (n int) {
 		for text, times := range x.l.trouble() {
 			if strings.Contains(text, refusal) {

@@ -61,7 +61,7 @@ type books struct {
 	newest  int64          // epoch of the leaders that clients have met
 	split   bool           // clients went from a leader to an older one: a pair had two masters
 	shocks  []shock
-	led     time.Time // when a leader was last met
+	led     time.Time // when a leader with sound links was last met
 }
 
 // failure is a broken promise.
@@ -142,7 +142,8 @@ func (b *books) excuse(pos int64, onlyAlone bool, why string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, e := range b.entries {
-		if e.pos >= pos && (e.told == alone || !onlyAlone) && !e.synced && e.excused == "" {
+		underWay := e.at.IsZero() && e.by != nil // its response may have left already
+		if (e.pos >= pos || underWay) && (e.told == alone || !onlyAlone) && !e.synced && e.excused == "" {
 			e.excused = why
 		}
 	}
@@ -166,6 +167,9 @@ func (b *books) shock(at time.Time, reach time.Duration) {
 		for _, m := range b.w.nodes {
 			reach = max(reach, at.Sub(m.met)+progressPeriod)
 		}
+	}
+	if b.w.set.topology == raft { // nor can a leader whose entries do not arrive
+		reach = max(reach, at.Sub(b.led)+progressPeriod)
 	}
 	b.shocks = append(b.shocks, shock{at, reach})
 }
@@ -238,7 +242,9 @@ func (b *books) meet() {
 		return
 	}
 	b.note(leader)
-	b.led = time.Now()
+	if leader != b.w.narrow {
+		b.led = time.Now()
+	}
 	lead := leader.status()
 	all := true
 	for _, m := range b.w.nodes {

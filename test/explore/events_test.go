@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -118,7 +119,7 @@ var all = []event{
 		w.heal()
 		return nil
 	}},
-	{"promote other", noOther, (*world).promote},
+	{"promote other", noSuccessor, (*world).promote},
 	{"corrupt", func(*world) string { return "" }, (*world).corrupt},
 	{"fill", func(w *world) string { return cmp.Or(noBucket(w), noLeader(w)) }, (*world).fill},
 	{"switch bucket", noBucket, func(w *world) error { // away, or back
@@ -149,6 +150,18 @@ func noOther(w *world) string {
 		return "there is one node"
 	case w.other() == nil:
 		return "no other node runs"
+	}
+	return ""
+}
+
+// noSuccessor also spares a slave that has emptied its log and not caught up: its manifest names deleted objects, and
+// the manual sends its operator to the bucket.
+func noSuccessor(w *world) string {
+	if why := noOther(w); why != "" {
+		return why
+	}
+	if time.Since(w.other().met) > 15*time.Minute && strings.Contains(w.log.String(), "this slave empties its log") {
+		return "the slave has no log"
 	}
 	return ""
 }
@@ -234,7 +247,9 @@ func (w *world) administer() error {
 
 // cutPower takes the power from a machine.
 func (w *world) cutPower(m *machine) {
-	w.books.beforeCut(m, m.status())
+	st := m.status()
+	m.host.Down() // so that it acknowledges nothing that the books do not have yet
+	w.books.beforeCut(m, st)
 	m.cut()
 }
 

@@ -71,7 +71,7 @@ func (w *world) setApart(yes bool) {
 
 // expectTakeover notes that the master is about to lose its link, and cannot replicate its progress with delayed messages.
 func (w *world) expectTakeover() {
-	if w.set.topology == failover {
+	if w.set.topology == failover || w.set.topology == raft && w.narrow != nil {
 		// It appends until it resigns, and keeps those records if it leads again.
 		w.books.shock(time.Now().Add(5*time.Second), progressPeriod)
 	}

@@ -186,9 +186,13 @@ func (b *books) holds(e *entry) bool {
 // pop asks for messages and judges those that come.
 func (p *poppers) pop(leader *machine, invisible, poll time.Duration, more ...string) ([]hand, error) {
 	p.w.books.note(leader)
+	initMode := "1" // at the end, unless the queue's first message is on the disk
+	if p.w.set.tier {
+		initMode = "0"
+	}
 	req := request(protocol.RequestPopMessage, append([]string{
 		"consumerGroup", popGroup, "topic", topic, "queueId", "-1", "maxMsgNums", "8", "invisibleTime", strconv.FormatInt(invisible.Milliseconds(), 10),
-		"pollTime", strconv.FormatInt(poll.Milliseconds(), 10), "bornTime", strconv.FormatInt(time.Now().UnixMilli(), 10), "initMode", "1",
+		"pollTime", strconv.FormatInt(poll.Milliseconds(), 10), "bornTime", strconv.FormatInt(time.Now().UnixMilli(), 10), "initMode", initMode,
 	}, more...)...)
 	resp, err := p.w.clients.Call(leader, req)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -60,12 +61,16 @@ const hangs = 20 * time.Second
 
 // play runs a story. next chooses its events: it gets the world, and returns nil at the end. The log of the nodes comes back with what was broken.
 func play(t *testing.T, s story, next func(w *world) *event) (took time.Duration, log string, err error) {
+	var playing atomic.Pointer[world]
 	watch := time.AfterFunc(hangs, func() {
 		stacks := make([]byte, 16<<20)
 		for stack := range strings.SplitSeq(string(stacks[:runtime.Stack(stacks, true)]), "\n\n") {
 			if strings.Contains(stack, "synctest bubble") && !strings.Contains(stack, "(durable)") {
 				fmt.Fprintln(os.Stderr, stack) // only these stop the clock
 			}
+		}
+		if w := playing.Load(); w != nil {
+			fmt.Fprintln(os.Stderr, w.log.String()) // it names the events
 		}
 		fmt.Fprintf(os.Stderr, "hangs: %v\n", s)
 		os.Exit(2)
@@ -77,6 +82,7 @@ func play(t *testing.T, s story, next func(w *world) *event) (took time.Duration
 	synctest.Test(t, func(*testing.T) {
 		began := time.Now()
 		w := newWorld(s.set, s.seed)
+		playing.Store(w)
 		err = w.play(s.seed, next)
 		took = time.Since(began)
 		w.log.note("%v", err)

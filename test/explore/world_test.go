@@ -169,9 +169,17 @@ func (m *machine) start() error {
 	if err != nil {
 		return err
 	}
-	if err := b.Start(context.Background()); err != nil {
+	// A start that waits for ever must fail like any other event, so that its story is shrunk.
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+	defer cancel()
+	if err := b.Start(ctx); err != nil {
 		// A store that has not used its bucket yet takes an outage for a wrong setting.
 		if strings.HasPrefix(err.Error(), "the bucket cannot be used") && m.w.bucket.away.Swap(false) {
+			return m.start()
+		}
+		// After a power cut nothing proves where an unreadable log ends, so the start fails until the disk reads again.
+		if m.rebooted && m.logHit && len(m.sectors) > 0 && strings.Contains(err.Error(), "the disk cannot read it") {
+			m.sectors = nil
 			return m.start()
 		}
 		return fmt.Errorf("%s does not start: %w", m.name, err)

@@ -138,10 +138,15 @@ func UnlessStored(err error) error {
 	return err
 }
 
+// ErrTakingOver rejects a save by a leader that cannot read the end of its log yet, which a replica may have to confirm.
+var ErrTakingOver = fmt.Errorf("%w: this node has just begun to lead, and still reads what its predecessor has written",
+	engine.ErrBusy)
+
 // UnlessElsewhere returns the error of a save, or nil if other nodes are the cause: they lack the change, or one of
 // them leads. In those cases the save is tried again, or the next leader has its own table.
 func UnlessElsewhere(err error) error {
 	if InLog(err) ||
+		errors.Is(err, ErrTakingOver) ||
 		errors.Is(err, replication.ErrNotLeader) ||
 		errors.Is(err, replication.ErrNotEnoughReplicas) ||
 		errors.Is(err, engine.ErrIndeterminate) {

@@ -1,12 +1,10 @@
 package tables
 
 import (
-	"fmt"
 	"sync"
 	"sync/atomic"
 
 	"rmq/broker/internal/reject"
-	"rmq/engine"
 	"rmq/remoting/protocol"
 )
 
@@ -103,8 +101,7 @@ func (s *Saver) Save() error {
 
 	if !tables.node.Writes() {
 		if tables.node.Leads() {
-			return fmt.Errorf("%w: this node has just begun to lead, and still reads what its predecessor has written",
-				engine.ErrBusy)
+			return reject.ErrTakingOver
 		}
 		return nil
 	}

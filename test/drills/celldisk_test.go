@@ -77,6 +77,7 @@ func (x *trial) failSync() {
 	require.Equal(x, 5, n.exit(x, 15*time.Second), "the exit code after a failed sync: %s", n.Output())
 	x.rules(n)
 	x.comesBack(n, reported)
+	x.votesAgain(n)
 }
 
 // F24

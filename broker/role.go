@@ -175,8 +175,15 @@ func (b *Broker) SetRole(master bool) {
 	}
 }
 
+// deliveryWait bounds how long a leader that stops its work waits for the deliveries under way.
+const deliveryWait = 10 * time.Second
+
 // assign starts or stops the work that only a master does. Called with duties.mu held.
 func (b *Broker) assign(d duty) {
+	// A leader whose heartbeats arrive keeps the lead, so its appends may wait for ever.
+	if log := b.node.Can.Abdicator; log != nil && d != onDuty {
+		defer time.AfterFunc(deliveryWait, log.Abdicate).Stop()
+	}
 	b.duties.duty = d
 	for _, f := range b.features {
 		f.SetMaster(d == onDuty)

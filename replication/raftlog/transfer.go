@@ -19,6 +19,18 @@ func (n *Node) Handover(ctx context.Context) error {
 	return n.Transfer(ctx, "")
 }
 
+// Abdicate gives up the lead without a successor, which ends the appends that wait for a majority. It does not block,
+// and this node may be elected again.
+func (n *Node) Abdicate() {
+	if n.prop.current() == nil {
+		return
+	}
+	n.background("abdicate", func(context.Context) {
+		n.o.Logger.Warn("this node gives up the lead: its appends are not committed")
+		n.renewRaft()
+	})
+}
+
 // stepDown hands over within a limited time, if this node leads.
 func (n *Node) stepDown(ctx context.Context) error {
 	if n.prop.current() == nil {

@@ -50,6 +50,7 @@ type abilities struct {
 	Checker   interface{ CheckFiles() (int, error) }
 	Timeouts  interface{ SetSlaveTimeout(time.Duration) }
 	Decliner  interface{ DeclineLead(bool) }
+	Abdicator interface{ Abdicate() }
 	Slaves    interface{ ForgetSlave(id string) bool }
 	Impaired  interface {
 		Impairment() (part, why string, cut bool)
@@ -85,6 +86,7 @@ func AbilitiesOf(layers ...any) (can abilities, err error) {
 	find(&can.Promoter, layers)
 	find(&can.Impaired, layers)
 	find(&can.Decliner, layers)
+	find(&can.Abdicator, layers)
 	find(&can.Group, layers)
 	find(&can.Chronicle, layers)
 	find(&can.Roles, layers)

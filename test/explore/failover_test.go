@@ -85,7 +85,7 @@ func (m *machine) mayBeAlone() bool {
 	}
 	st := m.status()
 	other := m.w.nodes[1-m.index].status()
-	return st.Role == replication.Leader && (other.Epoch != st.Epoch || other.Written < st.Confirm)
+	return st.Role != replication.Follower && (other.Epoch != st.Epoch || other.Written < st.Confirm)
 }
 
 // auditBucket requires that no master has found a head that its log does not name. A master writes a head only after its

@@ -209,6 +209,7 @@ func (p *poppers) pop(leader *machine, invisible, poll time.Duration, more ...st
 	if err := protocol.DecodeExt(resp, &h); err != nil {
 		return nil, err
 	}
+	p.w.books.note(leader) // a second master may have been promoted meanwhile, and given out the same receipts
 	hidden := p.w.books.promise("hidden", leader)
 	var all []hand
 	for b := resp.Body; len(b) > 0; {

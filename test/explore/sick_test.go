@@ -83,6 +83,9 @@ func (w *world) heal() {
 	}
 	for _, m := range w.nodes {
 		if m.syncTime > 0 {
+			if w.set.topology == raft { // a leader resigns if its last slow sync outlasts those of the others
+				w.books.shock(time.Now().Add(m.syncTime), progressPeriod)
+			}
 			m.setSyncTime(0)
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"context"
 	"fmt"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -119,7 +118,7 @@ var all = []event{
 		w.heal()
 		return nil
 	}},
-	{"promote other", noSuccessor, (*world).promote},
+	{"promote other", noOther, (*world).promote},
 	{"corrupt", func(*world) string { return "" }, (*world).corrupt},
 	{"fill", func(w *world) string { return cmp.Or(noBucket(w), noLeader(w)) }, (*world).fill},
 	{"switch bucket", noBucket, func(w *world) error { // away, or back
@@ -150,18 +149,6 @@ func noOther(w *world) string {
 		return "there is one node"
 	case w.other() == nil:
 		return "no other node runs"
-	}
-	return ""
-}
-
-// noSuccessor also spares a slave that has emptied its log and not caught up: its manifest names deleted objects, and
-// the manual sends its operator to the bucket.
-func noSuccessor(w *world) string {
-	if why := noOther(w); why != "" {
-		return why
-	}
-	if time.Since(w.other().met) > 15*time.Minute && strings.Contains(w.log.String(), "this slave empties its log") {
-		return "the slave has no log"
 	}
 	return ""
 }

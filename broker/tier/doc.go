@@ -21,6 +21,7 @@
 //	broken                   going on while an object is unreadable
 //	giveup salvage renew     for operators: giving an object up; saving the rest of it; replacing a lost bucket
 //	read seek floor lookup   reads by queue offset; their search; the first offset of each queue; reads by position
+//	repair                   the bytes of the log, for its repair
 //	cache ahead              the bounded cache; read-ahead
 //	verify                   checking a bucket without a broker
 package tier

@@ -10,6 +10,7 @@ import (
 
 	"rmq/internal/objectstore/s3test"
 	"rmq/remoting/protocol"
+	"rmq/replication/ha"
 )
 
 // Proves that an object and a bucket that are given up at the master are given up at its slave too.
@@ -72,6 +73,34 @@ func TestPromotionComparesBucket(t *testing.T) {
 	require.Contains(t, p.refused(request(protocol.RequestPromoteReplica), protocol.ResponseSystemError), lack)
 	require.Contains(t, p.ask(request(protocol.RequestPromoteReplica, "acceptLoss", "true"), nil).GetString("bucket"), lack)
 	until(t, "the master counts as a twin", func() bool { return p.b.node.Tier.Stats().Twin })
+}
+
+// Proves that a slave whose log begins after the end of its manifest is promoted only without its bucket, as the rejection advises.
+func TestPromotionOfEmptiedSlave(t *testing.T) {
+	t.Parallel()
+	s3, keys, dir := s3test.Start(t), nodesOf(t, "pair"), t.TempDir()
+	nodes := startNodes(t, []*Settings{tiered(t, s3, t.TempDir(), keys[0][1]), tiered(t, s3, dir, keys[1]...)})
+	store := nodes[1].node.Local().(*ha.Service)
+	until(t, "the slave has a manifest", func() bool { return store.Options().Archive.Shared() > 0 })
+	require.NoError(t, stopBroker(nodes[0]))
+	require.NoError(t, store.Restart(t.Context(), 64*store.Options().SegmentBytes))
+
+	promote := func() *protocol.Command { return request(protocol.RequestPromoteReplica, "acceptLoss", "true") }
+	const advice = "tieredStorageLevel=DISABLE"
+	require.Contains(t, connect(t, nodes[1]).refused(promote(), protocol.ResponseSystemError), advice)
+	restart := func(more ...string) {
+		require.NoError(t, stopBroker(nodes[1]))
+		nodes[1] = startBroker(t, Options{Settings: tiered(t, s3, dir, append(more, keys[1]...)...)})
+	}
+	restart()
+	require.Contains(t, connect(t, nodes[1]).refused(promote(), protocol.ResponseSystemError), advice)
+
+	restart(advice)
+	connect(t, nodes[1]).ask(promote(), nil)
+	restart()
+	until(t, "it leads with its bucket", nodes[1].node.Writes)
+	connect(t, nodes[1]).send("T", 0, "new")
+	awaitHead(t, nodes[1])
 }
 
 // Proves that with a bucket the deletions of topics have a file, which outlasts a release that lets their records expire.

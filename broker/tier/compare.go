@@ -97,6 +97,19 @@ func (t *Tier) Compare(ctx context.Context) (Lack, error) {
 	return Lack{}, nil
 }
 
+// CheckPromotion returns an error if the log of this slave begins after the end of its manifest. It has then resumed from
+// its master's oldest segment, and has not yet copied the manifest that names the messages before it.
+func (t *Tier) CheckPromotion() error {
+	m := cmp.Or(t.manifest.Load(), &Manifest{})
+	begin := t.store.Begin()
+	if m.End >= begin || t.unused() {
+		return nil
+	}
+	return fmt.Errorf("not promoted: this slave knows its bucket up to %d and its log begins at %d, "+
+		"so consumers would skip the messages between: let it catch up with its master, or run 'mqadmin store restore'; "+
+		"to give them up, start it with tieredStorageLevel=DISABLE and promote it", m.End, begin)
+}
+
 // inherit records that this history has the messages of a generation up to pos.
 func (m *Manifest) inherit(generation, pos int64) {
 	const kept = 16 // generations; the heads of an older one count as a twin's

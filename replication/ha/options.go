@@ -70,6 +70,9 @@ type Options struct {
 	// Ready holds a slave back from following until it is closed, so that the owner can read a log that does not
 	// change. nil: the slave follows at once.
 	Ready <-chan struct{}
+	// CheckPromotion may reject [Service.Promote] on a slave, also if the loss is accepted. The log does not change from the
+	// call until the promotion. It must not block. nil: no check.
+	CheckPromotion func() error
 
 	StockPeers []string `prop:"haStockPeers"`              // addresses or prefixes from which Apache slaves are admitted
 	StockBatch int      `prop:"haTransferBatchSize"`       // 0: 32 KiB; of a frame to them

@@ -96,6 +96,12 @@ func (s *Service) promote(ctx context.Context, acceptLoss bool) (replication.Pro
 		return replication.PromoteReport{}, err
 	}
 
+	if s.o.CheckPromotion != nil && s.Role() == replication.Follower {
+		if err := s.o.CheckPromotion(); err != nil {
+			return replication.PromoteReport{}, err
+		}
+	}
+
 	// A stream can end inside a record, which nobody was told is stored. Nothing else is ever truncated here.
 	end, endErr := s.WholeEnd(ctx)
 	if errors.Is(endErr, engine.ErrRepairing) && acceptLoss && s.Role() != replication.Leader {

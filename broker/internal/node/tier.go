@@ -14,6 +14,7 @@ type Tier interface {
 	Start() int64
 	Stats() tier.Stats
 	Compare(ctx context.Context) (tier.Lack, error)
+	CheckPromotion() error
 	ColdBytes(topic string, queue int32) int64
 	TimeNear(topic string, queue int32, offset int64) int64
 }

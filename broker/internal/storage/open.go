@@ -276,6 +276,9 @@ func (svc *Service) openPair(
 	po.Witnesses = svc.opening.Witnesses
 	po.Users = svc.meta.UsersDigest
 	po.Ready = svc.Loaded // following may empty the log from which the tables are loaded
+	if svc.Conf().Tiered() {
+		po.CheckPromotion = func() error { return svc.Tier.CheckPromotion() } // Tier is set after the log has opened
+	}
 	po.Lookup = svc.lookupAt
 	po.Dial = svc.TLS.SecureDial(svc.Env.Dial)
 	po.Secure = svc.TLS.AcceptSlave

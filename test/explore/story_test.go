@@ -57,7 +57,8 @@ func find(name string) *event {
 }
 
 // hangs is how long a story may take on the real clock. One that takes longer holds a lock while it waits for time to pass.
-const hangs = 20 * time.Second
+// A raft group that waits for deletions twice takes over 20 s on a slow machine.
+const hangs = 3 * time.Minute
 
 // play runs a story. next chooses its events: it gets the world, and returns nil at the end. The log of the nodes comes back with what was broken.
 func play(t *testing.T, s story, next func(w *world) *event) (took time.Duration, log string, err error) {

@@ -279,6 +279,22 @@ func TestTruncateSparesTheFront(t *testing.T) {
 	require.NoError(t, s.Close())
 }
 
+// Proves that a truncation succeeds in a segment that has lost its end, on a file system that does not report holes.
+func TestTruncateShortSegment(t *testing.T) {
+	o := small(vfstest.NewHeap(), "/s")
+	s := open(t, o)
+	all := fill(t, s, 1, 3)
+	require.NoError(t, s.Flush(t.Context()))
+	f, err := o.FS.OpenFile(s.log.SegmentPath(s.Appended()), os.O_RDWR, 0)
+	require.NoError(t, err)
+	require.NoError(t, f.Truncate(s.Appended()%o.SegmentBytes))
+	require.NoError(t, f.Close())
+
+	require.NoError(t, s.Retract(t.Context(), all[2].res.Pos))
+	check(t, s, append(all[:2], fill(t, s, 2, 3)...))
+	require.NoError(t, s.Close())
+}
+
 // TestTruncateFails proves that a cut that cannot be made poisons the store, and that no append waits
 // for it forever.
 func TestTruncateFails(t *testing.T) {

@@ -3,6 +3,7 @@ package commitlog
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"math"
 	"os"
@@ -179,9 +180,10 @@ func (l *CommitLog) lastNonZero(m *mappedfile.MappedFile, from, to int64) (int64
 	return last, nil
 }
 
-// readLeniently reads bytes that are about to be overwritten. It does not fail at a bad page there.
+// readLeniently reads bytes that are about to be overwritten. It does not fail at a bad page there, or in a file that
+// has lost its end.
 func (l *CommitLog) readLeniently(m *mappedfile.MappedFile, b []byte, pos int64) (badPage, err error) {
-	if _, err = m.ReadAt(b, pos); errors.Is(err, vfs.ErrIO) {
+	if _, err = m.ReadAt(b, pos); errors.Is(err, vfs.ErrIO) || errors.Is(err, io.EOF) {
 		return disk.ReadAround(m.File(), b, pos-m.Start())
 	}
 	return nil, err

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,7 +23,7 @@ type Refereed interface {
 // Tool is the benchmark tool of a system's makers.
 type Tool struct {
 	Name   string
-	Warmup time.Duration
+	Warmup time.Duration // the least: a JVM gets more while it compiles
 	// Commands returns the processes that send to a topic of s until they are killed.
 	Commands func(ctx context.Context, s *Server, topic string) ([]*exec.Cmd, error)
 }
@@ -70,6 +71,7 @@ func (d *Driver) runTool(ctx context.Context, tool *Tool, c bench.Config, dur ti
 		return 0, err
 	}
 	var running []*cluster.Process
+	var pids []int
 	for i, cmd := range commands {
 		p, err := cluster.Launch(c.Dir, "referee"+strconv.Itoa(i), cmd)
 		if err != nil {
@@ -77,9 +79,10 @@ func (d *Driver) runTool(ctx context.Context, tool *Tool, c bench.Config, dur ti
 		}
 		defer p.Kill()
 		running = append(running, p)
+		pids = append(pids, p.PID())
 	}
 
-	var counts []count
+	load := toolLoad{warmup: tool.Warmup, dur: dur, limit: maxBytes / int64(max(c.Cell.SizeBytes, 1))}
 	for began := time.Now(); ; {
 		if err := cluster.Pause(ctx, countEvery); err != nil {
 			return 0, err
@@ -96,30 +99,67 @@ func (d *Driver) runTool(ctx context.Context, tool *Tool, c bench.Config, dur ti
 		case n == 0:
 			continue
 		}
-		counts = append(counts, count{time.Now(), n})
-		full := maxBytes > 0 && n*int64(c.Cell.SizeBytes) >= maxBytes
-		if len(counts) > 1 && (full || time.Since(counts[0].at) >= tool.Warmup+dur) {
-			return lastRate(counts, dur), nil
+		compiled := cmp.Or(cluster.WatchCompilers(load.warmed.IsZero(), pids...).Nanos(), new(int64))
+		if perS, done := load.add(count{time.Now(), n, time.Duration(*compiled)}); done {
+			return perS, nil
 		}
 	}
 }
 
-const countEvery = 250 * time.Millisecond
+const (
+	countEvery  = 250 * time.Millisecond
+	quietTime   = 2 * time.Second // over which the compilers of a tool are judged
+	mostWarmups = 6               // bounds the wait for them, in multiples of Tool.Warmup
+)
 
-// count is the number of stored messages at one moment.
+// count is the state of a tool's load at one moment.
 type count struct {
-	at time.Time
-	n  int64
+	at       time.Time
+	n        int64         // stored messages
+	compiled time.Duration // CPU time of the tool's compilers
 }
 
-// lastRate returns the messages a second over the last d of two or more counts, or over all if they span less.
-func lastRate(counts []count, d time.Duration) float64 {
-	first := counts[0]
-	last := counts[len(counts)-1]
+// toolLoad decides when a tool is warm, and when it has been measured.
+type toolLoad struct {
+	warmup, dur time.Duration
+	limit       int64 // messages; 0: none
+
+	counts []count
+	warmed time.Time
+}
+
+// add takes the next count, and returns the throughput once the load may end. The measurement lasts at least as long as
+// the least warm-up, so that one stall of the server does not decide it.
+func (l *toolLoad) add(c count) (perS float64, done bool) {
+	l.counts = append(l.counts, c)
+	if l.warmed.IsZero() {
+		if l.isWarm() || l.limit > 0 && c.n >= l.limit*3/4 {
+			l.warmed = c.at
+		}
+		return 0, false
+	}
+	measured := c.at.Sub(l.warmed)
+	first, _ := lastSpan(l.counts, measured)
+	return float64(c.n-first.n) / measured.Seconds(), measured >= max(l.dur, l.warmup) || l.limit > 0 && c.n >= l.limit
+}
+
+// isWarm applies the rule for servers. A fixed time is too short for a JVM on a slow machine.
+func (l *toolLoad) isWarm() bool {
+	first, last := lastSpan(l.counts, quietTime)
+	took := last.at.Sub(l.counts[0].at)
+	compiling := (last.compiled - first.compiled).Abs() // a thread that has ended takes its time along
+	quiet := compiling.Seconds() <= results.CompilingCores/2*last.at.Sub(first.at).Seconds()
+	return took >= l.warmup && quiet || took >= mostWarmups*l.warmup
+}
+
+// lastSpan returns the ends of the last d of counts, or of all if they span less.
+func lastSpan(counts []count, d time.Duration) (first, last count) {
+	first = counts[0]
+	last = counts[len(counts)-1]
 	for _, c := range counts {
 		if last.at.Sub(c.at) >= d {
 			first = c
 		}
 	}
-	return float64(last.n-first.n) / last.at.Sub(first.at).Seconds()
+	return first, last
 }

@@ -368,6 +368,7 @@ func (x *run) scrub() {
 var (
 	lostRange   = regexp.MustCompile(`ERROR.*are lost.* from=(\d+) to=(\d+)`)
 	lostMessage = regexp.MustCompile(`ERROR.*no other node has it.* topic=(\S+) queue=(\d+) offset=(\d+) count=(\d+)`)
+	lostTable   = regexp.MustCompile(`ERROR.*metadata are lost.*record (\d+) of queue (\d+) of (\S+) is lost`)
 	cure        = regexp.MustCompile(`mqadmin store repair`)
 )
 
@@ -386,18 +387,23 @@ func (x *run) losses() (all ranges) {
 		must(err)
 		return n
 	}
+	addRecords := func(topic string, queue, offset, count int64) {
+		for i := range x.log {
+			if r := &x.log[i]; r.topic == topic && int64(r.queue) == queue && r.offset >= offset && r.offset < offset+count {
+				all = append(all, [2]int64{r.pos, r.pos + 1})
+			}
+		}
+	}
 	for _, n := range x.Nodes {
 		text := logOf(n)
 		for _, m := range lostRange.FindAllStringSubmatch(text, -1) {
 			all = append(all, [2]int64{number(m[1]), number(m[2])})
 		}
 		for _, m := range lostMessage.FindAllStringSubmatch(text, -1) {
-			for i := range x.log {
-				r := &x.log[i]
-				if n := r.offset - number(m[3]); r.topic == m[1] && int64(r.queue) == number(m[2]) && n >= 0 && n < number(m[4]) {
-					all = append(all, [2]int64{r.pos, r.pos + 1})
-				}
-			}
+			addRecords(m[1], number(m[2]), number(m[3]), number(m[4]))
+		}
+		for _, m := range lostTable.FindAllStringSubmatch(text, -1) {
+			addRecords(m[3], number(m[2]), number(m[1]), 1)
 		}
 	}
 	return all

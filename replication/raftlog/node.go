@@ -366,6 +366,7 @@ func (n *Node) listen(ctx context.Context, opened <-chan struct{}) (err error) {
 		Gates:        n.o.gates,
 		Hops:         &n.hops,
 	})
+	n.setPace(0)
 	n.members = identity.NewMembership(n.o.identityOptions(), n.net, n.poke)
 	n.replicas = repair.Replicas{Store: store, Net: n.net, Log: n.openLog}
 	if err != nil {

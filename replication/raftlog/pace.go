@@ -15,6 +15,15 @@ func (n *Node) heartbeat() time.Duration {
 	return n.o.HeartbeatTimeout << n.paced.Load()
 }
 
+// maxPatience limits what a configured heartbeat timeout adds to a call. A stop waits for the calls to frozen members.
+const maxPatience = 2 * time.Second
+
+// setPace doubles the configured timeouts step times: that of heartbeats, and that of a call to a peer.
+func (n *Node) setPace(step int) {
+	n.paced.Store(int32(step))
+	n.net.Patience.Store(int64(min(n.o.HeartbeatTimeout/2, maxPatience) << step))
+}
+
 // pace keeps measuring the round trips to all peers, and changes the timeouts when those require it.
 func (n *Node) pace(ctx context.Context) error {
 	var pace meter.Pace
@@ -62,8 +71,7 @@ func (n *Node) repace(ctx context.Context, step int) {
 		n.o.Logger.Info("the timeouts change; no other member took the lead for that moment", "error", err)
 	}
 
-	n.paced.Store(int32(step))
-	n.net.Patience.Store(int64(n.heartbeat() / 2))
+	n.setPace(step)
 	n.o.Logger.Warn("the timeouts of this node follow the round trips to the others",
 		"heartbeat timeout", n.heartbeat(), "before", old)
 

@@ -124,13 +124,15 @@ func slowLinks(t *testing.T) (c *cluster, delays map[string]*atomic.Int64) {
 		o.times = &x
 		dial := o.Dial
 		o.Dial = func(ctx context.Context, to, addr string) (net.Conn, error) {
+			delay := func() time.Duration {
+				return time.Duration(max(delays[id].Load(), delays[serverid.Name(to)].Load()))
+			}
+			run.Sleep(ctx, 2*delay(), nil) // TCP's handshake
 			conn, err := dial(ctx, to, addr)
 			if err != nil {
 				return nil, err
 			}
-			return slowDown(conn, links, func() time.Duration {
-				return time.Duration(max(delays[id].Load(), delays[serverid.Name(to)].Load()))
-			}), nil
+			return slowDown(conn, links, delay), nil
 		}
 	}
 	return c, delays
@@ -193,5 +195,27 @@ func TestSlowMember(t *testing.T) {
 		return max(c.node(fast[0]).heartbeat(), c.node(fast[1]).heartbeat()) < slow.heartbeat()
 	}, 2*patience, 5*time.Millisecond)
 	c.send("t", 0, "under a fast leader")
+	c.same()
+}
+
+// Proves that a group connects, elects and acks over links that are too slow for the default timeouts of a handshake and
+// a vote, if its heartbeat timeout is configured for them.
+func TestConfiguredForSlowLinks(t *testing.T) {
+	t.Parallel()
+	c, delays := slowLinks(t)
+	slow := c.adapt
+	c.adapt = func(id string, o *Options) {
+		slow(id, o)
+		calmly(id, o)
+	}
+	for _, d := range delays {
+		d.Store(int64(260 * time.Millisecond))
+	}
+	c.startAll()
+	c.send("t", 0, "slow")
+
+	for _, d := range delays {
+		d.Store(0) // for a quick stop
+	}
 	c.same()
 }

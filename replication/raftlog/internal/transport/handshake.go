@@ -163,9 +163,14 @@ func (e *RefusedError) Error() string {
 	return "rejected: " + e.Why
 }
 
+// handshakeTimeout grows with that of a call. TCP, TLS and the hello each take a round trip or more.
+func (n *Network) handshakeTimeout() time.Duration {
+	return max(helloTimeout, 2*time.Duration(n.Patience.Load()))
+}
+
 // dialAt opens a connection to one address.
 func (n *Network) dialAt(ctx context.Context, addr string, h Hello) (net.Conn, HelloReply, error) {
-	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
+	ctx, cancel := context.WithTimeout(ctx, n.handshakeTimeout())
 	defer cancel()
 	c, err := n.o.Dial(ctx, h.To, addr)
 	if err != nil {

@@ -218,11 +218,17 @@ func (p *Peer) connection() (c *call, up <-chan struct{}) {
 // Ask sends a request on the control lane and waits for its answer; both are JSON unless they are bytes.
 func (p *Peer) Ask(k Kind, req, resp any) error {
 	patience := time.Duration(p.net.Patience.Load())
-	return p.AskWithin(max(controlTimeout, patience), k, req, resp)
+	// An absent peer gets no more time on slow links: stops and admissions wait for these calls.
+	return p.ask(controlTimeout, max(controlTimeout, patience), k, req, resp)
 }
 
-// AskWithin is ask with the timeout d, which includes the wait for a connection.
+// AskWithin is Ask with the timeout d, which includes the wait for a connection.
 func (p *Peer) AskWithin(d time.Duration, k Kind, req, resp any) error {
+	return p.ask(d, d, k, req, resp)
+}
+
+// ask has the timeout d, of which at most connect is spent waiting for a connection.
+func (p *Peer) ask(connect, d time.Duration, k Kind, req, resp any) error {
 	body, ok := req.([]byte)
 	if !ok {
 		var err error
@@ -239,6 +245,7 @@ func (p *Peer) AskWithin(d time.Duration, k Kind, req, resp any) error {
 		// The connection may come within the time that the caller grants.
 		case <-up:
 			c, _ = p.connection()
+		case <-time.After(connect):
 		case <-ctx.Done():
 		}
 	}

@@ -59,7 +59,8 @@ func (n *Network) accept(ctx context.Context) error {
 // proven itself.
 func (n *Network) serve(ctx context.Context, c net.Conn, leave func(proven bool)) {
 	from := c.RemoteAddr() // no connection comes back from a TLS handshake that failed
-	err := c.SetDeadline(time.Now().Add(helloTimeout))
+	timeout := n.handshakeTimeout()
+	err := c.SetDeadline(time.Now().Add(timeout))
 	if err == nil && n.o.Secure != nil {
 		c, err = n.o.Secure(ctx, c)
 	}
@@ -73,7 +74,7 @@ func (n *Network) serve(ctx context.Context, c net.Conn, leave func(proven bool)
 		h, err = n.welcome(c, r)
 	}
 
-	err = replication.Greeting(err, helloTimeout)
+	err = replication.Greeting(err, timeout)
 	if err != nil {
 		hungUp := errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed)
 		if !hungUp && n.told.Due(err.Error()) {

@@ -32,6 +32,8 @@ type ackedFile struct {
 	pos   int64
 	buf   [layout.AckedBytes]byte
 	again func() // ends the wait of run, which is for a position that a truncation has removed
+
+	suspended bool // nothing is written until the next state is saved
 }
 
 const ackedEvery = 5 * time.Millisecond
@@ -49,12 +51,18 @@ func openAcked(o *Options, l *CommitLog) (*ackedFile, error) {
 func (a *ackedFile) record(seq int64) (pos int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.seq = max(a.seq, seq)
+	if seq > a.seq {
+		a.seq = seq
+		a.suspended = false
+	}
 	pos = a.l.Ackable.Load()
 	if pos < a.pos {
 		a.again()
 	}
 	a.pos = pos
+	if a.suspended {
+		return pos
+	}
 
 	b := a.buf[:]
 	be := binary.BigEndian
@@ -63,6 +71,14 @@ func (a *ackedFile) record(seq int64) (pos int64) {
 	be.PutUint32(b[16:], crc32.Update(a.boot, crc32.IEEETable, b[:16]))
 	_, _ = a.f.WriteAt(b, 0) // without it recovery has the state file
 	return pos
+}
+
+// suspend is called before the log begins elsewhere. Beside the old state, the new position would promise every byte
+// between the two beginnings.
+func (a *ackedFile) suspend() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.suspended = true
 }
 
 // run keeps the file up to date, beside the appends.

@@ -70,6 +70,7 @@ func (s *Store) ResetTo(pos int64) error {
 		if err := s.keeper.rewind(pos); err != nil {
 			return err
 		}
+		s.keeper.acked.suspend()
 		if err := e.BeginAt(pos); err != nil {
 			return err
 		}
@@ -130,6 +131,7 @@ func (s *Store) drop(ctx context.Context, e *commitlog.Editing, pos int64) error
 		evidence.DeleteSegment.Record(s.o.Logger, (visible-low-1)/s.o.SegmentBytes+1).Info("segments deleted",
 			"from", low, "to", visible, "why", "the log begins elsewhere", "begin", pos)
 	}
+	k.acked.suspend()
 	if err := e.BeginAt(pos); err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
 )
 
 // bridge sends the library's log to an [slog.Logger]. Its errors become warnings. Lines about elections, and about
@@ -33,10 +34,21 @@ func (b *bridge) Warn(msg string, args ...any) {
 
 func (b *bridge) Error(msg string, args ...any) {
 	if peerTrouble(args) {
-		b.to.Debug(msg, args...)
+		b.to.Debug(msg, withoutAddresses(args)...)
 	} else {
 		b.to.Warn(msg, args...)
 	}
+}
+
+// withoutAddresses replaces each member in args by its id. The library copies a member for its errors without its lock,
+// so the address of one that moves may be a torn string (hazard H17).
+func withoutAddresses(args []any) []any {
+	for i, arg := range args {
+		if s, ok := arg.(raft.Server); ok {
+			args[i] = s.ID
+		}
+	}
+	return args
 }
 
 func (b *bridge) With(args ...any) hclog.Logger {

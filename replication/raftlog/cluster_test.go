@@ -28,8 +28,11 @@ import (
 	"rmq/replication/raftlog/internal/serverid"
 )
 
+// parallel is the number of tests that run at once. Most of the time they wait.
+var parallel = 8
+
 func TestMain(m *testing.M) {
-	_ = flag.Set("test.parallel", "8") // most of the time they wait; the flag is there
+	_ = flag.Set("test.parallel", strconv.Itoa(parallel)) // the flag is there
 	goleak.VerifyTestMain(m)
 }
 
@@ -86,6 +89,9 @@ func startCluster(tb testing.TB, flush engine.FlushMode, size int, adapt func(id
 // calmly is for tests in which no leader may be deposed because the machine is busy.
 func calmly(_ string, o *Options) { o.HeartbeatTimeout = calm }
 
+// steadily is calmly for tests that wait for a missed heartbeat.
+func steadily(_ string, o *Options) { o.HeartbeatTimeout = steady }
+
 // addID finds a port for a node.
 func (c *cluster) addID(id string) {
 	port, err := lab.FreePorts(c.tb.Context(), 1)
@@ -126,6 +132,12 @@ func (c *cluster) options(id string) Options {
 	}
 	if c.adapt != nil {
 		c.adapt(id, &o)
+	}
+	if o.HeartbeatTimeout >= steady {
+		// A busy machine lengthens round trips, and a leader hands over before it changes its timeouts.
+		x := *cmp.Or(o.times, &defaultTimes)
+		x.unpaced = true
+		o.times = &x
 	}
 	return o
 }

@@ -82,7 +82,7 @@ func agedCluster(t *testing.T) (c *cluster, id string, older *vfstest.Heap) {
 	c.stop(id)
 	c.wipe(id)
 	c.votesAs(c.start(id), 2)
-	require.NoError(t, c.leader().Transfer(t.Context(), c.ids[2]))
+	require.NoError(t, c.leader().Transfer(t.Context(), c.followers()[1].o.SelfID)) // a new term, whoever leads
 	for range 2 {
 		for range 12 {
 			c.send("t", 0, strings.Repeat("x", 3000))

@@ -160,7 +160,7 @@ func TestHungDisk(t *testing.T) {
 	c := startCluster(t, engine.SyncFlush, 3, func(_ string, o *Options) {
 		x := defaultTimes
 		x.Stall, x.drain = 100*time.Millisecond, 50*time.Millisecond
-		o.times = &x
+		o.times, o.HeartbeatTimeout = &x, steady
 	})
 	old := c.leader()
 	g := c.stall(old.o.SelfID)
@@ -178,7 +178,7 @@ func TestHungDisk(t *testing.T) {
 // the disk answers again.
 func TestFrozenDisk(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, engine.AsyncFlush, 3, nil)
+	c := startCluster(t, engine.AsyncFlush, 3, steadily)
 	old := c.leader()
 	disk := vfstest.NewGate()
 	c.tb.Cleanup(disk.Open)
@@ -204,7 +204,7 @@ func TestCloseBesideHungDisks(t *testing.T) {
 	c := startCluster(t, engine.SyncFlush, 3, func(_ string, o *Options) {
 		x := defaultTimes
 		x.drain, x.Stall = 50*time.Millisecond, patience
-		o.times = &x
+		o.times, o.HeartbeatTimeout = &x, steady
 	})
 	lead := c.leader()
 	for _, f := range c.followers() {

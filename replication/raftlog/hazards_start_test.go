@@ -333,7 +333,7 @@ func TestSnapshotAheadOfLog(t *testing.T) {
 // not apply these entries again, and the engine may have saved an older limit for its readers.
 func TestSnapshotAheadOfReaders(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, engine.SyncFlush, 3, nil)
+	c := startCluster(t, engine.SyncFlush, 3, steadily)
 	last := c.send("t", 0, "second")
 	c.caughtUp()
 	for _, id := range c.ids {

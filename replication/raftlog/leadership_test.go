@@ -66,6 +66,7 @@ func TestLeaderThatCannotCommit(t *testing.T) {
 	t.Parallel()
 	var narrow atomic.Bool
 	c := startPreferring(t, func(id string, o *Options) {
+		o.times.Slow = time.Hour // a busy machine must not count as a slow disk
 		if dial := o.Dial; id == "n0" {
 			o.Dial = func(ctx context.Context, to, addr string) (net.Conn, error) {
 				conn, err := dial(ctx, to, addr)

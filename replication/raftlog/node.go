@@ -95,6 +95,7 @@ type times struct {
 	snapshotBytes int64         // bytes of log after which a snapshot is taken sooner: one segment
 	measure       time.Duration // between measurements of a round trip
 	drain         time.Duration // how long a hand-over waits for the appends under way
+	unpaced       bool          // the timeouts stay as configured, whatever the round trips are
 }
 
 var defaultTimes = times{

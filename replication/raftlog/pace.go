@@ -30,7 +30,8 @@ func (n *Node) pace(ctx context.Context) error {
 	for range run.Ticks(ctx, n.o.times.measure) {
 		toMajority, toLeader := n.roundTrips()
 		n.majorityTrip.Store(int64(toMajority))
-		if step := pace.Step(max(toMajority, toLeader), n.o.HeartbeatTimeout); step != int(n.paced.Load()) {
+		step := pace.Step(max(toMajority, toLeader), n.o.HeartbeatTimeout)
+		if step != int(n.paced.Load()) && !n.o.times.unpaced {
 			n.repace(ctx, step)
 		}
 		for _, p := range n.net.Known() {

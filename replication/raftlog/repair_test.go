@@ -151,12 +151,13 @@ func TestRepair(t *testing.T) {
 // filledCluster returns a group with several segments of messages, which it reads from its files.
 func filledCluster(t *testing.T, flush engine.FlushMode) (c *cluster, sent []string, at []engine.Result) {
 	c = newCluster(t, flush, 3)
+	beat := calm // an election would move the messages to other segments
 	c.adapt = func(id string, o *Options) {
 		quick(id, o)
 		o.times.snapshot = time.Hour
 		o.times.Unrepaired = 0
 		o.Engine.SegmentBytes, o.Engine.TailCache = mendSegment, 1
-		o.HeartbeatTimeout = steady
+		o.HeartbeatTimeout = beat
 		o.AfterTotalPowerLoss = LongestLog
 	}
 	c.startAll()
@@ -166,6 +167,7 @@ func filledCluster(t *testing.T, flush engine.FlushMode) (c *cluster, sent []str
 		at = append(at, c.send("t", 0, sent[i]))
 	}
 	c.caughtUp()
+	beat = steady
 	return c, sent, at
 }
 

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/internal/layout"
@@ -37,7 +36,7 @@ func TestKillWhileLogMoves(t *testing.T) {
 					return
 				}
 				if path.Base(c.Path) == layout.State && s.Appended() == pos {
-					assert.NoError(t, s.WaitPrepared(t.Context())) // the new segment may come before the new state
+					require.NoError(t, s.WaitPrepared(t.Context())) // the new segment may come before the new state
 				}
 				s.keeper.acked.record(0) // as its goroutine may at any moment
 				mu.Lock()

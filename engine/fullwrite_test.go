@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"fmt"
+	"io/fs"
 	"syscall"
 	"testing"
 	"time"
@@ -18,14 +19,21 @@ import (
 func TestWriteOnFullDisk(t *testing.T) {
 	for _, flush := range []FlushMode{AsyncFlush, SyncFlush} {
 		for _, write := range []WriteMode{WritePwrite, WriteDirect} {
-			t.Run(fmt.Sprint(flush, "/", write), func(t *testing.T) {
-				bubble(t, func(t *testing.T) { writeOnFullDisk(t, flush, write) })
-			})
+			for _, full := range []error{syscall.ENOSPC, syscall.EAGAIN} {
+				t.Run(fmt.Sprint(flush, "/", write, "/", full), func(t *testing.T) {
+					bubble(t, func(t *testing.T) { writeOnFullDisk(t, flush, write, full) })
+				})
+			}
 		}
 	}
 }
 
-func writeOnFullDisk(t *testing.T, flush FlushMode, write WriteMode) {
+// Proves that a lock which another process holds is not taken for a full disk.
+func TestBusyLockIsNotFull(t *testing.T) {
+	require.False(t, IsFull(&fs.PathError{Op: "lock", Path: "/s/lock", Err: syscall.EAGAIN}))
+}
+
+func writeOnFullDisk(t *testing.T, flush FlushMode, write WriteMode, full error) {
 	fsys := vfstest.NewFaulty(vfstest.NewHeap())
 	o := small(fsys, "/s")
 	o.Flush, o.Write = flush, write
@@ -34,7 +42,7 @@ func writeOnFullDisk(t *testing.T, flush FlushMode, write WriteMode) {
 	rec := record("Late", 0, make([]byte, 5000), "late")
 	appendOnFullDisk := func() {
 		require.NoError(t, s.WaitPrepared(t.Context()))
-		fsys.Add(vfstest.Rule{Op: vfs.OpWrite, Match: "*/prepared/*", Err: syscall.ENOSPC, Short: 100})
+		fsys.Add(vfstest.Rule{Op: vfs.OpWrite, Match: "*/prepared/*", Err: full, Short: 100})
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		_, err := s.Append(ctx, rec)

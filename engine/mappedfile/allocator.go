@@ -60,6 +60,10 @@ func (e *SpaceError) Unwrap() error { return e.Err }
 
 // IsFull reports whether err means that a disk or a quota is exhausted.
 func IsFull(err error) bool {
+	// A full btrfs sometimes rejects a blocking write with EAGAIN. From a lock that error means something else.
+	if e, ok := errors.AsType[*fs.PathError](err); ok && e.Op == "write" && errors.Is(e, syscall.EAGAIN) {
+		return true
+	}
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 

@@ -114,8 +114,9 @@ vet: go-version # a quick part of lint
 
 # Sweeps over every call of the disk say nothing under the race detector, and StopUnderLoad needs clients at full speed.
 # ManyLargeSends tests sizes: with shadow memory it touches 1.4 GiB, and beside other packages its calls time out.
+# These tests are bound by CPU, so no more packages run at once than there are cores, which is the default.
 RACE         = CGO_ENABLED=1 GORACE="suppressions='$(CURDIR)/tools/race.supp' $$GORACE" \
-	$(GO) test -race -short -p 4 -timeout 20m -skip 'EveryCall|PowerCut|OutlivesKills|StopUnderLoad|WritesAgainUnderLoad|ManyLargeSends$(RACE_SKIP)'
+	$(GO) test -race -short -timeout 20m -skip 'EveryCall|PowerCut|OutlivesKills|StopUnderLoad|WritesAgainUnderLoad|ManyLargeSends$(RACE_SKIP)'
 
 race: ## the tests of what has goroutines, under the race detector
 	$(RACE) $$($(GO) list ./internal/... | grep -v archtest) \

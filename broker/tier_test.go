@@ -80,8 +80,11 @@ func awaitHead(t *testing.T, b *Broker) {
 // readAll returns the bodies of queue 0 of a topic from an offset on.
 func (p *peer) readAll(topic string, offset int64, tags string) (bodies []string) {
 	p.tb.Helper()
-	for {
+	for end := time.Now().Add(eventually); ; {
 		got := p.pull("tool", topic, 0, offset, tags, 0)
+		if strings.Contains(got.remark, "the bucket has not responded yet") && time.Now().Before(end) {
+			continue // as a consumer does; the machine is busy
+		}
 		if got.code == protocol.ResponsePullNotFound || got.remark == "OFFSET_OVERFLOW_ONE" { // a follower has another code for the end
 			return bodies
 		}

@@ -3,6 +3,7 @@ package proxy
 import (
 	"bytes"
 	"compress/zlib"
+	"context"
 	"fmt"
 	"net"
 	"testing"
@@ -81,6 +82,10 @@ func TestRareTag(t *testing.T) {
 	r := newPlace(t).start(t)
 	require.NoError(t, r.b.Topics.Put(t.Context(), protocol.NewTopicConfig("t", 1)))
 	u := r.user(t, "c1")
+	// The batch alone takes seconds of CPU under the race detector.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(u.ctx), 10*eventually)
+	defer cancel()
+	u.ctx = ctx
 	var batch []*v2.Message
 	for i := range popScanned {
 		m := note("t", fmt.Sprint(i), "x")

@@ -47,7 +47,7 @@ func TestFifthMode(t *testing.T) {
 
 	t.Run("report", func(t *testing.T) {
 		out, err := run(t, dir, rmqbench, "run", "--broker=chain", "--repl=none,async,sync,raft,chain", "--out=run",
-			"--rate=max", "--reps=1", "--producers=4", "--duration=100ms", "--warmup=0s", "--settle=0s",
+			"--rate=max", "--reps=1", "--producers=4", "--duration=1s", "--warmup=0s", "--settle=0s",
 			"--segment=4MiB", "--no-probe")
 		require.NoError(t, err, out)
 

@@ -47,6 +47,7 @@ type modelStore struct {
 	s       *Store
 	log     []storedRecord // expired ones too
 	tail    int64
+	peak    int64 // the highest tail before a truncation, since the store was opened
 	min     int64
 	confirm int64
 	visible int64
@@ -160,7 +161,7 @@ func (m *modelStore) open(t *rapid.T) {
 	if s.queues.FromScan && !rep.New && !rep.Adopted && !m.alone {
 		t.Fatalf("the queue journal was not used: %+v", rep)
 	}
-	m.alone = false
+	m.alone, m.peak = false, 0
 	m.tail, m.confirm, m.visible = rep.End, math.MaxInt64, rep.End
 	if m.o.Hidden {
 		m.visible = rep.End - rep.Hidden
@@ -197,6 +198,10 @@ func (m *modelStore) calm() {
 // fillDisk leaves no room on the disk until what it returns is called.
 func (m *modelStore) fillDisk(t *rapid.T) (free func()) {
 	if err := m.s.WaitPrepared(modelContext(t)); err != nil {
+		t.Fatalf("prepare: %v", err)
+	}
+	// A segment requested before a truncation may be unfinished. Its error could come after the disk has room again.
+	if err := m.s.log.Alloc.Await(modelContext(t), m.peak+m.o.SegmentBytes, false); err != nil {
 		t.Fatalf("prepare: %v", err)
 	}
 	u, err := m.fs.Usage("/")
@@ -700,6 +705,7 @@ func (m *modelStore) truncate(t *rapid.T) {
 		defer m.fillDisk(t)()
 	}
 
+	m.peak = max(m.peak, m.tail)
 	err := m.s.TruncateTo(pos)
 	switch {
 	case pos < m.visible:
@@ -719,6 +725,7 @@ func (m *modelStore) truncateUnderAppends(t *rapid.T) {
 	at := m.tail
 	m.s.SetConfirm(m.visible) // only hidden records can be cut
 	as, _, done := m.submit(t, rapid.IntRange(1, 8).Draw(t, "n"))
+	m.peak = max(m.peak, m.s.log.Tail.Load())
 	if err := m.s.TruncateTo(at); err != nil {
 		t.Fatalf("truncate to %d: %v", at, err)
 	}

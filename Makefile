@@ -91,8 +91,9 @@ test: go-version ## every fast test, at most 4 minutes on 2 cores
 	$(GO) test $(GOFLAGS_TEST) -skip '^$(LONG)$$' $(or $(SYSTEM_PACKAGES),$$($(GO) list ./... | grep -vE $(IS_LONG)))
 	$(if $(SYSTEM_PACKAGES),,$(MAKE) client-sim-short)
 
+# LONG_PACKAGES measure for a fraction of a second. Beside each other, a run may get no response in that time.
 test-long: go-version sshd ## the tests that make test leaves out
-	$(GO) test $(GOFLAGS_TEST) $(LONG_PACKAGES:%=./%/...)
+	$(GO) test $(GOFLAGS_TEST) -p 1 $(LONG_PACKAGES:%=./%/...)
 	$(GO) test $(GOFLAGS_TEST) -run '^$(LONG)$$' \
 		$$(git grep -lE '^func $(LONG)\(' -- '*_test.go' | xargs -n1 dirname | sort -u | sed 's|^|rmq/|' | grep -vE $(IS_LONG))
 

@@ -258,9 +258,10 @@ func TestTransactionsOfUsersInGroups(t *testing.T) {
 	root.ask(withBody(request(protocol.RequestAuthCreateACL, "subject", "User:eve"), `{"policies":[{"entries":[{"resource":"Topic:T","actions":["Pub"],"decision":"Allow"}]}]}`), nil)
 	require.Eventually(t, func() bool { return len(follower.Users.Table().ListACLs("", "")) == 1 }, eventually, time.Millisecond)
 	eve := connectAs(t, follower, "eve", "e")
-	// A new replica rejects all clients until it has its leader's access settings, which can come after the users.
+	// A new replica rejects all clients until it has compared its users and access settings with its leader's. That comes after the users.
 	until(t, "the follower admits clients", func() bool {
-		return !strings.Contains(string(eve.call(half("T", "x")).Remark), "has just started")
+		remark := string(eve.call(half("T", "x")).Remark)
+		return !strings.Contains(remark, "has just started") && !strings.Contains(remark, "lacks a change of users")
 	})
 	for range 3 {
 		sent := eve.call(half("T", "x"))

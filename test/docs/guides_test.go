@@ -30,7 +30,22 @@ func programs(t *testing.T) string {
 	out, err = exec.CommandContext(t.Context(), "go", "build", labtest.BuildFlag, "-o", dir+"/bin/", "./application").CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	require.NoError(t, os.CopyFS(filepath.Join(dir, "conf"), os.DirFS("../../conf")))
+	shrinkSegments(t, filepath.Join(dir, "conf"))
 	return dir
+}
+
+// shrinkSegments gives small segments to the layouts below conf. All hosts share one disk here, on which nine brokers
+// would allocate 18 GiB. A broker that starts with conf/broker.conf or without a file keeps the default.
+func shrinkSegments(t *testing.T, conf string) {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(conf, "*", "*"))
+	require.NoError(t, err)
+	require.NotEmpty(t, files)
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(file, append(text, "mappedFileSizeCommitLog=64M\n"...), 0o644))
+	}
 }
 
 // pages are those whose commands are played.

@@ -335,3 +335,20 @@ func TestPairStrictLosesPartner(t *testing.T) {
 	require.Error(t, newSender(1).send(m.node, 1))
 	require.Zero(t, m.s.Visible())
 }
+
+// Proves that an idle slave keeps getting its master's position, although the heartbeats of the pair are more frequent.
+func TestIdlePairStaysInSync(t *testing.T) {
+	t.Parallel()
+	const inSyncTime = 1500 * time.Millisecond
+	w, _, _ := newSite(t, both(withFailover, func(o *Options) {
+		o.Heartbeat = o.FailoverTimeout
+		o.InSyncTime = inSyncTime
+	}))
+	m, s := w.paired()
+	began := time.Now()
+	eventually(t, func() bool {
+		quiet := s.s.Status().Quiet
+		return quiet >= 0 && time.Since(began)-quiet > inSyncTime
+	}, "a position arrives after a long idle time")
+	inSync(t, m.node, 1)
+}

@@ -102,6 +102,10 @@ func (c *peerConn) write(h Header, body []byte) error {
 
 // writeLocked is write for a caller that holds writing.
 func (c *peerConn) writeLocked(h Header, body []byte) error {
+	if h.Type == FramePair {
+		// It has no position and draws no ack, so it must not postpone the heartbeat that keeps an idle slave in sync.
+		defer func(before int64) { c.wrote = before }(c.wrote)
+	}
 	c.head = AppendHeader(c.head[:0], h, body)
 	return c.writeRaw(c.head, body)
 }

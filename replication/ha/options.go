@@ -31,6 +31,8 @@ type Options struct {
 	// Slave is the configured role. A later promotion, of this node or of another, is recorded in the epoch file and
 	// outranks it.
 	Slave bool
+	// Symmetric is set if all nodes with Failover may be configured as slaves. Slave then keeps no former master from leading.
+	Symmetric bool
 
 	ID        string // of this node among those that hold the log, such as "broker-a:0"
 	Cluster   string // which log: nodes of another one are refused
@@ -54,8 +56,8 @@ type Options struct {
 	StockBeat    time.Duration `prop:"haSendHeartbeatInterval"` // 0: 5 s; of the stock wire
 	Housekeeping time.Duration `prop:"haHousekeepingInterval"`  // 0: 20 s; a silent connection is closed
 
-	// Failover lets a master and its slave replace each other, see replication/DESIGN.md. Only the epoch file then decides
-	// who leads, and Mode applies once it is off again.
+	// Failover lets a master and its slave replace each other, see replication/DESIGN.md. Only the epoch file then makes
+	// a node lead, and Mode applies once it is off again.
 	Failover        bool           `prop:"enableControllerMode"`
 	FailoverTimeout time.Duration  `prop:"controllerHeartBeatTimeoutMills"` // 0: 1 s; without progress of the partner
 	Learner         bool           `prop:"asyncLearner"`                    // this slave stays a spare

@@ -352,3 +352,35 @@ func TestIdlePairStaysInSync(t *testing.T) {
 	}, "a position arrives after a long idle time")
 	inSync(t, m.node, 1)
 }
+
+// Proves that a configured slave does not lead because a master once used its directory.
+func TestUsedDirectoryMakesNoMaster(t *testing.T) {
+	t.Parallel()
+	w, _, _ := newSite(t, withFailover)
+	m, s := w.paired()
+	x := newSender(1)
+	require.NoError(t, x.send(m.node, 3))
+	s.close()
+	m.await("alone")
+
+	single := master(t, nil)
+	require.NoError(t, newSender(2).send(single, 1))
+	single.close()
+	s.heap = single.heap
+	require.Equal(t, replication.Follower, s.start().s.Role())
+	s.close()
+
+	s.heap = m.heap.KillImage()
+	require.Equal(t, replication.Follower, s.start().s.Role())
+	w.paired()
+	m.close()
+	s.await("alone")
+	s.close()
+	s.start().await("alone")
+	x.audit(s.node)
+
+	single.o.Failover = true
+	single.o.Slave = true
+	single.o.Symmetric = true
+	require.Equal(t, replication.Leader, single.open().s.Role(), "Apache's files for controller mode have SLAVE at every node")
+}

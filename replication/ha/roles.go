@@ -15,13 +15,14 @@ func (s *Service) startsAsFollower() bool {
 	switch {
 	case rec.Role == roleFollower:
 		return true
-	case s.o.Failover:
+	case s.o.Failover && (!s.o.Slave || s.o.Symmetric):
 		wasSlave := rec.Asked == "slave" || rec.Asked == "" && rec.Leader != ""
 		return rec.Role != roleLeader && (wasSlave || len(rec.Epochs) == 0)
 	case !s.o.Slave:
 		return false
 	}
-	// But an operator who has configured it as a slave since its promotion has chosen another master.
+	// But an operator who has configured it as a slave since its promotion has chosen another master, and a copied directory
+	// records the promotion of another node.
 	if rec.Asked != "" && rec.Asked != s.o.asked() || rec.Epochs.newest().By != s.o.ID {
 		rec.Role = ""
 	}

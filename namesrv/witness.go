@@ -17,9 +17,10 @@ var bootID = sync.OnceValue(host.BootID)
 // pollWitness answers POLL_WITNESS.
 func (n *NameServer) pollWitness(_ *remoting.Conn, req *protocol.Command, h *witness.PollHeader) *protocol.Command {
 	return succeed(req, nil, &witness.Info{
-		Run:   n.witness.Run(),
-		Host:  bootID(),
-		Nodes: n.routes.replicationAddrs(h.Cluster, h.Broker),
+		Run:    n.witness.Run(),
+		Host:   bootID(),
+		Nodes:  n.routes.replicationAddrs(h.Cluster, h.Broker),
+		Master: n.routes.runningMaster(h.Cluster, h.Broker),
 	})
 }
 
@@ -51,6 +52,21 @@ func (m *RouteInfoManager) replicationAddrs(cluster, name string) (addrs []strin
 	}
 	slices.Sort(addrs)
 	return addrs
+}
+
+// runningMaster returns the address of the master of a broker name, or "" if there is none or it is silent.
+func (m *RouteInfoManager) runningMaster(cluster, name string) string {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	b := m.brokers[name]
+	if b == nil || b.Cluster != cluster {
+		return ""
+	}
+	addr := b.BrokerAddrs[protocol.MasterID]
+	if live := m.live[brokerKey{name, addr}]; live == nil || m.now().Sub(live.seen) > waySilence {
+		return ""
+	}
+	return addr
 }
 
 // freeID returns the first id, from the proposed one on, that no other node of b has.

@@ -36,3 +36,16 @@ func TestAnyID(t *testing.T) {
 	require.Equal(t, map[int64]string{0: "x:1", 1: "y:1"}, register("x", 0))
 	require.Equal(t, map[int64]string{0: "y:1"}, register("y", 0))
 }
+
+// Proves that a witness reports a master only while that sends heartbeats.
+func TestRunningMaster(t *testing.T) {
+	now := time.Now()
+	m := NewRouteInfoManager(slog.New(slog.DiscardHandler), func() time.Time { return now })
+	_, err := m.Register(&Registration{Cluster: "c", Name: "b", Addr: "x:1", Topics: &protocol.TopicConfigWrapper{}})
+	require.NoError(t, err)
+	now = now.Add(waySilence + 1)
+	require.Empty(t, m.runningMaster("c", "b"))
+	m.Heartbeat("b", "x:1", nil)
+	require.Equal(t, "x:1", m.runningMaster("c", "b"))
+	require.Empty(t, m.runningMaster("another", "b"))
+}

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"rmq/client"
 	"rmq/internal/overview"
+	"rmq/internal/witness"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -268,10 +270,33 @@ func (r promoted) text(p *page) {
 	p.line("Stop the old master, or start it as a slave: until it hears of the new epoch both take messages.")
 }
 
+// masterBeside returns the address of a responding master of the node at addr, if that waits with automatic failover. The node
+// checks the same, but may be cut off from the name servers too.
+func masterBeside(ctx context.Context, t *tool, addr string) string {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	var info protocol.KVTable
+	h := &protocol.RuntimeInfoHeader{ReplicationOnly: true}
+	err := overview.Ask(ctx, t.admin, addr, protocol.RequestGetBrokerRuntimeInfo, h, nil, &info)
+	if err != nil || witness.StateOf(info.Table).Phase != witness.Waiting {
+		return ""
+	}
+	conf, _ := t.admin.BrokerConfig(ctx, addr) // without it the node decides alone
+	for _, n := range overview.Health(ctx, t.admin, conf["brokerClusterName"]).Nodes {
+		if n.Broker == conf["brokerName"] && n.Role == "master" {
+			return n.Addr
+		}
+	}
+	return ""
+}
+
 func promote(f *flags) action {
 	addr := f.needAddress("broker-addr", "`host:port` of the slave")
 	loss := f.flag("accept-loss", "f", "promote even if acknowledged messages may be lost")
 	return func(ctx context.Context, t *tool) (any, error) {
+		if master := masterBeside(ctx, t, *addr); master != "" {
+			return nil, witness.MasterRuns(master)
+		}
 		r, err := t.admin.Promote(ctx, *addr, *loss)
 		if err != nil {
 			return nil, err

@@ -31,6 +31,7 @@ func account(servers, brokers []*probe) *health.Cluster {
 	}
 	for _, replicas := range byName {
 		noteNoMaster(replicas)
+		adviseBesideMaster(replicas)
 	}
 
 	c := &health.Cluster{Time: time.Now()}
@@ -105,7 +106,7 @@ func noteNoRoutes(servers []*probe) {
 func noteNoMaster(replicas []*probe) {
 	for _, p := range replicas {
 		// A node that has rejected the request may lead.
-		if p.Responds && (p.Role == "" || p.Role == "master" || p.status.Role == replication.Leader) {
+		if p.Responds && (p.Role == "" || p.leads()) {
 			return
 		}
 	}
@@ -115,6 +116,25 @@ func noteNoMaster(replicas []*probe) {
 			p.escalate(c)
 		} else if health.Worst(p.Conditions) != health.Critical {
 			p.add(c)
+		}
+	}
+}
+
+func (p *probe) leads() bool {
+	return p.Role == "master" || p.status.Role == replication.Leader
+}
+
+// adviseBesideMaster replaces the advice of slaves that miss a master which responds here. A promotion would lose messages.
+func adviseBesideMaster(replicas []*probe) {
+	master := slices.IndexFunc(replicas, (*probe).leads)
+	if master < 0 {
+		return
+	}
+	for _, p := range replicas {
+		for i, c := range p.Conditions {
+			if c.Kind == health.MasterMissing {
+				p.Conditions[i] = c.Do(replicas[master].Addr + " is running and leads: see this node's log, and check the link and its MTU")
+			}
 		}
 	}
 }

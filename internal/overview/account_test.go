@@ -69,3 +69,12 @@ func TestAccount(t *testing.T) {
 		require.Equal(t, c.want, got, c.name)
 	}
 }
+
+// Proves that the account advises a promotion only while no master responds.
+func TestAdviceBesideMaster(t *testing.T) {
+	report := &health.Report{Conditions: []health.Condition{health.MasterMissing.New("no contact")}}
+	slave := &probe{Node: health.Node{Broker: "a", Addr: "x", Role: "slave"}, report: report}
+	master := &probe{Node: health.Node{Broker: "a", Addr: "y", Role: "master"}, report: &health.Report{}}
+	require.Contains(t, account(nil, []*probe{slave}).Nodes[0].Conditions[0].Action, "promote")
+	require.NotContains(t, account(nil, []*probe{slave, master}).Nodes[0].Conditions[0].Action, "promote")
+}

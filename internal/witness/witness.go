@@ -5,6 +5,7 @@ package witness
 import (
 	"context"
 	"crypto/rand"
+	"fmt"
 	"sync"
 )
 
@@ -21,6 +22,14 @@ type Info struct {
 	Run   string   `json:"run"`             // see [Witness.Run]
 	Host  string   `json:"host,omitempty"`  // the boot id of its machine
 	Nodes []string `json:"nodes,omitempty"` // the replication addresses of the broker name, of all roles
+	// Master is the client address of the registered master, if that has sent a heartbeat in the last seconds.
+	Master string `json:"master,omitempty"`
+}
+
+// MasterRuns returns the rejection of a promotion beside the master at addr.
+func MasterRuns(addr string) error {
+	return fmt.Errorf("not promoted: the master %s is running, and the messages that it has acknowledged alone would be lost: "+
+		"restore the link to it, or stop it first", addr)
 }
 
 // Client is a node's access to the witnesses. Calls end with their context.

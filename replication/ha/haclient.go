@@ -109,6 +109,9 @@ func (s *Service) follow(ctx context.Context) error {
 			continue
 		}
 
+		if err != nil {
+			s.pair.failure.Store(&err)
+		}
 		// The same error is logged only once, unless a stream has run in between.
 		what := "cannot follow the master, trying again"
 		lost := s.followed.Swap(false)

@@ -32,6 +32,7 @@ type pair struct {
 	view     atomic.Pointer[pairView]
 	polled   atomic.Pointer[[]witness.Info] // nil before the first poll
 	ahead    atomic.Pointer[sighting]       // of a node with a newer log, while this one waited
+	failure  atomic.Pointer[error]          // of the last attempt to follow, while this node waits
 	// stalled is set while this node's disk hangs or has failed.
 	stalled atomic.Bool
 
@@ -73,6 +74,7 @@ func (p *pair) step(f func(*pairMachine) error) error {
 	v := p.machine.View()
 	if was := p.view.Swap(&v); was.Turn != v.Turn {
 		p.ahead.Store(nil)
+		p.failure.Store(nil)
 		if p.active() {
 			p.s.changed()
 			run.Wake(p.wake)
@@ -278,16 +280,37 @@ func (p *pair) describeWait(st *replication.Status) {
 	}
 	st.Leader = ""
 	st.Client = ""
-	promote := fmt.Sprintf("run 'mqadmin promote -b %s --accept-loss'", s.o.Client)
-	switch better := p.betterChoice(); {
-	case st.Why != "":
+	st.Why = p.whyWaiting()
+}
+
+// whyWaiting offers a promotion only if a name server responds, and has no running master. The caller holds Service.mu.
+func (p *pair) whyWaiting() string {
+	s := p.s
+	switch master, better := p.runningMaster(), p.betterChoice(); {
+	case s.closed:
+		return s.why
+	case p.stalled.Load():
+		return "its disk is stalled or has failed: check the disk"
+	case master != "":
+		why := fmt.Sprintf("the master %s is running, but this node does not follow it", master)
+		if err := p.failure.Load(); err != nil {
+			return fmt.Sprintf("%s: %v", why, *err)
+		}
+		return why + ": check the link between the two"
+	case s.why != "":
+		return s.why
 	case better != nil:
-		st.Why = better.Error()
-	case s.rec.Leader != "":
-		st.Why = fmt.Sprintf("it waits for its partner %s: start that broker; if its disk is lost, %s",
-			cmp.Or(s.rec.Client, s.rec.Leader), promote)
-	default:
-		st.Why = "it waits for a master, since only two empty nodes choose one by themselves: " +
-			"start the other broker, or run 'mqadmin promote --accept-loss' for the one that has the messages"
+		return better.Error()
 	}
+
+	what := "a master, since only two empty nodes choose one by themselves"
+	fix := "start the other broker, or run 'mqadmin promote --accept-loss' for the one that has the messages"
+	if s.rec.Leader != "" && s.rec.Leader != s.o.Advertise {
+		what = "its partner " + cmp.Or(s.rec.Client, s.rec.Leader)
+		fix = fmt.Sprintf("start that broker; if its disk is lost, run 'mqadmin promote -b %s --accept-loss'", s.o.Client)
+	}
+	if len(p.witnesses()) == 0 {
+		fix = "it reaches no witness either, so a master may be running: check the network and the name servers"
+	}
+	return "it waits for " + what + ": " + fix
 }

@@ -384,3 +384,26 @@ func TestUsedDirectoryMakesNoMaster(t *testing.T) {
 	single.o.Symmetric = true
 	require.Equal(t, replication.Leader, single.open().s.Role(), "Apache's files for controller mode have SLAVE at every node")
 }
+
+// Proves that a node neither offers nor accepts a promotion while the witness has a running master.
+func TestNoPromotionBesideMaster(t *testing.T) {
+	t.Parallel()
+	m, s, _ := stranded(t, nil)
+	m.noWitness.Store(false)
+	m.await("alone")
+	m.w.master.Store(m.o.Client)
+	reports := func(why string) {
+		eventually(t, func() bool { return strings.Contains(s.s.Status().Why, why) }, "it reports %q", why)
+		require.NotContains(t, s.s.Status().Why, "promote")
+	}
+	reports("reaches no witness")
+	s.noWitness.Store(false)
+	reports(m.o.Client + " is running")
+	_, err := s.s.Promote(t.Context(), true)
+	require.ErrorContains(t, err, m.o.Client+" is running")
+
+	m.crash(0)
+	m.w.master.Store("")
+	_, err = s.s.Promote(t.Context(), true)
+	require.NoError(t, err)
+}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rmq/engine"
+	"rmq/internal/witness"
 	"rmq/replication"
 )
 
@@ -73,6 +74,12 @@ const promoteFlush = time.Second
 // Promote implements [replication.Promoter]. Nothing keeps the old master from taking writes until it
 // learns the new epoch, which this node announces as soon as the old master can be reached. [Service.Transfer] has no such risk.
 func (s *Service) Promote(ctx context.Context, acceptLoss bool) (r replication.PromoteReport, err error) {
+	if s.pair.active() && s.Role() == replication.Follower {
+		s.pair.pollOnce(ctx) // the operator may have just stopped the master
+		if master := s.pair.runningMaster(); master != "" {
+			return r, witness.MasterRuns(master)
+		}
+	}
 	err = s.pair.step(func(m *pairMachine) error {
 		if err := s.pair.betterChoice(); err != nil {
 			return err

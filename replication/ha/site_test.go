@@ -27,6 +27,7 @@ type site struct {
 	members []*member
 	witness atomic.Pointer[witness.Witness]
 	known   atomic.Int32 // members that the witness knows
+	master  atomic.Value // the client address of the master that it has
 }
 
 // member is a node of a site, and its [witness.Client].
@@ -95,6 +96,7 @@ func (m *member) Poll(context.Context) []witness.Info {
 		return nil
 	}
 	info := witness.Info{Addr: "witness", Run: m.w.witness.Load().Run()}
+	info.Master, _ = m.w.master.Load().(string)
 	for _, other := range m.w.members[:m.w.known.Load()] {
 		info.Nodes = append(info.Nodes, other.ip+":1")
 	}

@@ -19,13 +19,7 @@ const pollPeriod = time.Second
 // poll asks the witnesses for their run ids while the rules apply.
 func (p *pair) poll(ctx context.Context) error {
 	for p.awaitActive(ctx, p.wakePoll) {
-		var all []witness.Info
-		if w := p.s.o.Witnesses; w != nil {
-			soon, cancel := context.WithTimeout(ctx, pollPeriod)
-			all = w.Poll(soon)
-			cancel()
-		}
-		p.polled.Store(&all)
+		p.pollOnce(ctx)
 		period := pollPeriod
 		if p.view.Load().Phase == failover.Waiting {
 			period /= 5 // the node looks for the address of another
@@ -33,6 +27,30 @@ func (p *pair) poll(ctx context.Context) error {
 		run.Sleep(ctx, period, p.wakePoll)
 	}
 	return nil
+}
+
+func (p *pair) pollOnce(ctx context.Context) {
+	var all []witness.Info
+	if w := p.s.o.Witnesses; w != nil {
+		soon, cancel := context.WithTimeout(ctx, pollPeriod)
+		defer cancel()
+		all = w.Poll(soon)
+	}
+	master, count := p.runningMaster(), len(p.witnesses())
+	p.polled.Store(&all)
+	if p.view.Load().Phase == failover.Waiting && (master != p.runningMaster() || count != len(all)) {
+		p.s.changed() // the reason for the wait is another one
+	}
+}
+
+// runningMaster returns the client address of another node that a witness has as the master, or "".
+func (p *pair) runningMaster() string {
+	for _, w := range p.witnesses() {
+		if w.Master != "" && w.Master != p.s.o.Client {
+			return w.Master
+		}
+	}
+	return ""
 }
 
 // awaitActive waits until the rules apply, and returns false if ctx has ended.

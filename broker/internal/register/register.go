@@ -25,7 +25,7 @@ import (
 // Times of the registrar.
 const (
 	registerRetry   = 250 * time.Millisecond // after a name server could not be reached
-	beatPeriod      = time.Second            // of heartbeats to name servers that send producers here
+	beatPeriod      = time.Second            // of heartbeats to name servers, in a mode with failover
 	resolvePeriod   = 120 * time.Second
 	resolveRetry    = time.Second
 	unregisterLimit = 3 * time.Second
@@ -84,7 +84,7 @@ type nameServer struct {
 	addr   string
 	cancel context.CancelFunc
 	kick   chan struct{} // wakes the session when there are changes to register
-	beats  bool          // it sends producers here, and needs heartbeats to notice soon when this host is gone
+	beats  bool          // it takes part in failovers, and needs heartbeats to notice soon when this host is gone
 	// ignores is true if the last response lacked the external address. Only the session uses it.
 	ignores bool
 
@@ -615,7 +615,7 @@ func (r *Registrar) register(
 		return fmt.Errorf("register with %s: %w", t.addr, err)
 	}
 
-	t.beats = resp.GetString("writeForwarding") == "true"
+	t.beats = resp.GetString("writeForwarding") != ""
 	ignores := c.ExternalAddress != "" && resp.GetString("externalAddress") != c.ExternalAddress
 	if ignores && !t.ignores {
 		r.Log.Warn("name server ignores externalAddress: its clients get the internal address",

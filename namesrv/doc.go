@@ -22,6 +22,7 @@
 //	witness               the requests of a master and its slave with automatic failover
 //	external              the port for clients on another network
 //	health departed       its own conditions; the brokers that have left
+//	contenders            the brokers whose name is taken
 //	kvconfig              the key-value pairs
 //	processor             one function for each request
 package namesrv

@@ -56,6 +56,7 @@ func (n *NameServer) answerHealth(c *remoting.Conn, req *protocol.Command) *prot
 		Time:       time.Now(),
 		Conditions: n.conditions(),
 		Departed:   n.routes.departedBrokers(isExternal(c)),
+		Contenders: n.routes.contendingBrokers(),
 	})
 	if err != nil {
 		return refuse(req, err)

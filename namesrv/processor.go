@@ -13,6 +13,7 @@ import (
 	"rmq/auth"
 	"rmq/internal/bakfile"
 	"rmq/internal/config"
+	"rmq/internal/health"
 	"rmq/internal/retire"
 	"rmq/internal/vfs"
 	"rmq/internal/witness"
@@ -248,6 +249,9 @@ func (n *NameServer) brokerHeartbeat(
 	h *protocol.BrokerHeartbeatHeader,
 ) *protocol.Command {
 	heardOf(c)
+	if req.GetString(health.ExtNameTaken) == "true" {
+		n.routes.contend(c, health.Departed{Cluster: h.ClusterName, Broker: h.BrokerName, Addr: h.BrokerAddr})
+	}
 	n.routes.Heartbeat(h.BrokerName, h.BrokerAddr, c)
 	return succeed(req, nil, nil)
 }

@@ -43,6 +43,8 @@ type RouteInfoManager struct {
 	external map[brokerKey]string // see setExternal
 	departed []health.Departed    // oldest first
 	notes    []note               // logged once mu is free, because logging may block
+
+	contenders map[any]health.Departed // by connection
 }
 
 // queueList has the queues of one topic, sorted by broker name. A map would take five times the memory.
@@ -135,6 +137,8 @@ func NewRouteInfoManager(log *slog.Logger, now func() time.Time) *RouteInfoManag
 		clusters: map[string]map[string]struct{}{},
 		live:     map[brokerKey]*liveBroker{},
 		external: map[brokerKey]string{},
+
+		contenders: map[any]health.Departed{},
 	}
 }
 
@@ -162,6 +166,7 @@ func (m *RouteInfoManager) Register(r *Registration) (Master, error) {
 	m.mu.Lock()
 	defer m.unlock()
 
+	delete(m.contenders, r.Owner)
 	key := brokerKey{r.Name, r.Addr}
 	b := m.brokers[r.Name]
 	var proposed int64
@@ -362,6 +367,7 @@ func (m *RouteInfoManager) Unregister(name, addr string) {
 
 // OwnerClosed removes and returns the brokers that last used the connection owner.
 func (m *RouteInfoManager) OwnerClosed(owner any) []Gone {
+	m.dropContender(owner)
 	return m.removeWhere("its connection was lost", func(b *liveBroker) bool {
 		return b.owner == owner
 	})

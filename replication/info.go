@@ -29,6 +29,9 @@ func Info(l Log) map[string]string {
 	if m := s.Mode.Properties(); m.Plugin() || s.Mode == SyncFailover {
 		t[pluginKey] = modes.Describe(m)
 	}
+	if s.Origin != "" {
+		t["replicationOrigin"] = s.Origin
+	}
 	if s.Why != "" {
 		t["replicationWhy"] = s.Why
 	}
@@ -83,6 +86,7 @@ func ParseInfo(t map[string]string) (s Status, h Hops, ok bool) {
 		Written: number(t["replicationWritten"]),
 		Durable: number(t["replicationDurable"]),
 		Why:     t["replicationWhy"],
+		Origin:  t["replicationOrigin"],
 	}
 
 	for _, r := range []Role{Follower, Leader, ReadOnly} {

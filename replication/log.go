@@ -131,6 +131,8 @@ type Status struct {
 	Refilling bool
 	// Foreign is set at a member whose log has another origin than that of its raft group. Clients must not read it.
 	Foreign bool
+	// Origin is the same at all nodes of one log, and differs between logs, whose epochs do not compare. "": not known.
+	Origin string
 }
 
 // Hops sums up, for reports, the time that replicated appends have spent in each step since the node was opened.

@@ -7,7 +7,12 @@ type Report struct {
 	Time       time.Time   `json:"time"` // of the node's wall clock
 	Conditions []Condition `json:"conditions"`
 	Departed   []Departed  `json:"departed,omitempty"` // only from a name server
+	// Contenders are running brokers that stay out of a name server's routes, because another one has their name.
+	Contenders []Departed `json:"contenders,omitempty"`
 }
+
+// ExtNameTaken is "true" in the heartbeats of a contender.
+const ExtNameTaken = "brokerNameTaken"
 
 // Departed is a broker that was registered at a name server, and that no other has replaced.
 type Departed struct {

@@ -17,6 +17,8 @@ const (
 	NoPermission      Kind = "no-permission"
 	Retired           Kind = "retired"
 	Unregistered      Kind = "unregistered"
+	NameConflict      Kind = "name-conflict"
+	TwoMasters        Kind = "two-masters"
 	NameServerMissing Kind = "name-server-missing"
 	DescriptorsLow    Kind = "descriptors-low"
 	ConnectionsFull   Kind = "connections-full"
@@ -133,6 +135,18 @@ var kinds = map[Kind]traits{
 		unready:  true,
 		effect:   "clients do not find this broker",
 		action:   "start the name servers, or correct namesrvAddr",
+	},
+	NameConflict: {
+		severity: Critical,
+		unready:  true,
+		effect:   "clients do not find this node and its messages",
+		action:   "give it a brokerName of its own; if the two should be replicas, stop the one whose log is not needed, and start it empty as a replica",
+	},
+	TwoMasters: {
+		severity: Critical,
+		unready:  true,
+		effect:   "clients find the messages of only one of them",
+		action:   "stop the one that is not in mqadmin clusterList, keep its directory, and give it another brokerName or start it empty as a slave",
 	},
 	NameServerMissing: {
 		severity: Warning,

@@ -31,6 +31,7 @@ func account(servers, brokers []*probe) *health.Cluster {
 	}
 	for _, replicas := range byName {
 		noteNoMaster(replicas)
+		noteTwoMasters(replicas)
 		adviseBesideMaster(replicas)
 	}
 
@@ -124,6 +125,23 @@ func (p *probe) leads() bool {
 	return p.Role == "master" || p.status.Role == replication.Leader
 }
 
+// noteTwoMasters marks the masters of one name that have not found each other. A deposed raft leader acknowledges nothing.
+func noteTwoMasters(replicas []*probe) {
+	masters := slices.DeleteFunc(slices.Clone(replicas), func(p *probe) bool {
+		return !p.leads() || p.has(health.TwoMasters) || p.has(health.NameConflict)
+	})
+	for i := 1; i < len(masters); i++ {
+		first, p := masters[0], masters[i]
+		if !p.status.Mode.Properties().Elects || p.status.Origin != first.status.Origin {
+			p.add(health.TwoMasters.New("%s is the master of brokerName=%s too", first.Addr, p.Broker))
+		}
+	}
+}
+
+func (p *probe) has(kind health.Kind) bool {
+	return slices.ContainsFunc(p.Conditions, func(c health.Condition) bool { return c.Kind == kind })
+}
+
 // adviseBesideMaster replaces the advice of slaves that miss a master which responds here. A promotion would lose messages.
 func adviseBesideMaster(replicas []*probe) {
 	master := slices.IndexFunc(replicas, (*probe).leads)
@@ -151,7 +169,7 @@ func noteSkew(all []*probe) {
 		median = lower
 	}
 	for _, p := range timed {
-		if !slices.ContainsFunc(p.Conditions, func(c health.Condition) bool { return c.Kind == health.ClockSkew }) {
+		if !p.has(health.ClockSkew) {
 			p.add(health.Skew(p.ahead-median.ahead, p.margin+median.margin, median.Addr)...)
 		}
 	}

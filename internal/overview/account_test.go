@@ -26,6 +26,7 @@ func TestAccount(t *testing.T) {
 		peers := []replication.Peer{{ID: "n1", Client: "y"}}
 		p.status = replication.Status{Mode: replication.Raft, Role: replication.Leader, Peers: peers}
 	}
+	master := func(p *probe) { p.Role = "master" }
 	old := func(p *probe) { p.report = nil }
 	fails := func(err error) func(*probe) {
 		return func(p *probe) {
@@ -53,6 +54,8 @@ func TestAccount(t *testing.T) {
 		{"no right", []*probe{node("x", fails(&protocol.RemoteError{}))}, "warning x:report-rejected"},
 		{"wrong clock", []*probe{node("x", leads, ahead), node("y")}, "warning x:clock-skew"},
 		{"slow link", []*probe{node("x", leads, ahead, far), node("y")}, "ok"},
+		{"two masters", []*probe{node("x", master), node("y", master, departed)}, "critical y:two-masters"},
+		{"deposed leader", []*probe{node("x", leads), node("y", leads)}, "ok"},
 		{"no broker", nil, "critical namesrv:no-routes"},
 	} {
 		unlisted := unlistedReplicas(c.brokers)

@@ -132,7 +132,7 @@ func brokersAt(servers []*probe, cluster string) (all []*probe) {
 		if s.report == nil {
 			continue
 		}
-		for _, d := range s.report.Departed {
+		for _, d := range slices.Concat(s.report.Contenders, s.report.Departed) {
 			n := health.Node{Cluster: d.Cluster, Broker: d.Broker, Addr: cmp.Or(d.External, d.Addr)}
 			add(&probe{Node: n, id: d.ID, internal: d.Addr, departed: d.Since})
 		}

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -434,6 +435,9 @@ func (s *Service) roleLocked() replication.Status {
 		Client: s.mClient,
 		Why:    s.why,
 	}
+	if s.rec.Group != 0 {
+		st.Origin = strconv.FormatUint(s.rec.Group, 16)
+	}
 	if st.Role == replication.Leader {
 		st.Leader = s.o.ID
 		st.Client = s.o.Client
@@ -462,6 +466,8 @@ func (s *Service) withProgress(st replication.Status) replication.Status {
 	st.Durable = s.Flushed()
 	if st.Role != replication.Follower {
 		st.Peers = s.transfer.peers()
+	} else if st.Written == s.Min() {
+		st.Origin = "" // an empty slave joins any log
 	}
 	return st
 }

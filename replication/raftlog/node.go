@@ -473,6 +473,7 @@ func (n *Node) Status() replication.Status {
 		Written: n.Written(),
 		Durable: n.Flushed(),
 		Confirm: n.Visible(),
+		Origin:  n.screen.Origin().ID,
 	}
 	n.mu.Lock()
 	st.Why = n.why

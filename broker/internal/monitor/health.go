@@ -86,6 +86,9 @@ func (svc *Service) certificates() []health.Condition {
 }
 
 func (svc *Service) registration() []health.Condition {
+	if conflict := svc.Register.Conflict(); conflict != nil {
+		return conflict
+	}
 	known, all := svc.Register.Registrar.Registered()
 	if known == all {
 		return nil

@@ -53,6 +53,9 @@ func (svc *Service) runtimeInfo(x *rpc.Exchange, h *protocol.RuntimeInfoHeader) 
 		maps.Copy(t, replication.Info(svc.Store))
 		svc.Failover().AddTo(t)
 	}
+	if h.ReplicationOnly {
+		svc.Register.AddClaim(t)
+	}
 	if h.ReplicationOnly || !h.RoleOnly {
 		// Other nodes send clients of RocketMQ 5 to this port, and the console shows it.
 		t["grpcServerPort"] = strconv.Itoa(svc.Conf().GRPCPort)

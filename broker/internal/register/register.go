@@ -10,16 +10,19 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmq/broker/internal/conf"
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/node"
+	"rmq/internal/health"
 	"rmq/internal/retire"
 	"rmq/internal/run"
 	"rmq/internal/witness"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
+	"rmq/replication"
 )
 
 // Times of the registrar.
@@ -29,8 +32,6 @@ const (
 	resolvePeriod   = 120 * time.Second
 	resolveRetry    = time.Second
 	unregisterLimit = 3 * time.Second
-	rivalPeriod     = time.Second // between two checks by a master whose name is taken
-	rivalLimit      = time.Second // for the other master to answer
 )
 
 // plainRegisterBytes is the largest registration that is sent uncompressed.
@@ -59,6 +60,11 @@ type Registrar struct {
 	Yielded func() bool
 	// Foreign reports whether this node has the messages of another raft group, and must not be in routes. It may be nil.
 	Foreign func() bool
+	// status returns the present state of the log. It may be nil.
+	status func() replication.Status
+
+	rival  atomic.Pointer[rival] // nil while the name is this node's
+	logged run.Seldom
 
 	tls    *tls.Config     // nil: plain text
 	dialer remoting.Dialer // nil: TCP
@@ -267,7 +273,7 @@ func (r *Registrar) keep(ctx context.Context, t *nameServer) error {
 		r.announce()
 		r.mu.Unlock()
 
-		if !reported && !errors.Is(err, errForeign) {
+		if !reported && !errors.Is(err, errForeign) && !errors.Is(err, errNameTaken) {
 			r.Log.Warn("no connection to a name server, trying again", "addr", t.addr, "err", err)
 			reported = true
 		}
@@ -295,7 +301,7 @@ func (r *Registrar) session(ctx context.Context, t *nameServer, ok func()) error
 	if err := r.bind(ctx, conn); err != nil {
 		return err
 	}
-	if err := r.awaitName(ctx, conn, t.addr); err != nil {
+	if err := r.awaitName(ctx, conn, t); err != nil {
 		return err
 	}
 	if err := r.registerAll(ctx, t, conn); err != nil {
@@ -303,6 +309,12 @@ func (r *Registrar) session(ctx context.Context, t *nameServer, ok func()) error
 	}
 	ok()
 	r.Log.Info("registered", "nameServer", t.addr)
+
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	watcher.Go(func() { r.watchName(ctx, conn) })
 
 	period := r.Conf().RegisterPeriod
 	tick := time.NewTicker(period)
@@ -330,7 +342,10 @@ func (r *Registrar) session(ctx context.Context, t *nameServer, ok func()) error
 			err = r.registerChanged(ctx, t, conn)
 		case <-beat.C:
 			if r.foreign() {
-				return r.withdraw(ctx, t.addr)
+				return r.withdraw(ctx, t.addr, errForeign)
+			}
+			if r.rival.Load() != nil {
+				return r.withdraw(ctx, t.addr, errNameTaken)
 			}
 			if t.beats {
 				err = r.heartbeat(conn)
@@ -352,14 +367,14 @@ func (r *Registrar) foreign() bool {
 	return r.Foreign != nil && r.Foreign()
 }
 
-// withdraw ends a session with errForeign. Consumers would read from this node whenever the leader is away.
-func (r *Registrar) withdraw(ctx context.Context, addr string) error {
+// withdraw ends a session with why. Consumers would read from this node whenever the leader is away.
+func (r *Registrar) withdraw(ctx context.Context, addr string, why error) error {
 	ctx, cancel := context.WithTimeout(ctx, unregisterLimit)
 	defer cancel()
 	if err := r.unregister(ctx, addr); err != nil {
 		return err
 	}
-	return errForeign
+	return why
 }
 
 // bind protects signed requests to a name server against replay on another connection. Apache's name servers do not
@@ -374,80 +389,6 @@ func (r *Registrar) bind(ctx context.Context, conn *remoting.Conn) error {
 	}
 	conn.SignFor(resp.GetString("nonce"))
 	return nil
-}
-
-// awaitName returns once no other master has this one's name at this name server. A registration before that
-// would replace the other master for clients and slaves, without notice to any of them.
-func (r *Registrar) awaitName(ctx context.Context, conn *remoting.Conn, nameServer string) error {
-	var before string // the rival of the previous round
-	var logged string // the last rival that was logged
-	for {
-		other, err := r.rival(ctx, conn)
-		if err != nil || other == "" {
-			return err
-		}
-
-		// Log only a rival that is seen twice. A master that was replaced notices that in a moment, and becomes a slave.
-		lasts := other == before
-		before = other
-		if lasts && other != logged {
-			c := r.Conf()
-			r.Log.Error("another master has this one's name: this one is not registered, clients do not find it; "+
-				"give it a brokerName of its own, "+
-				"or start it as its slave (brokerRole=SLAVE, brokerId from 1 on), or stop the other one",
-				"brokerName", c.BrokerName, "this", c.ClientAddr(), "other", other, "nameServer", nameServer)
-			logged = other
-		}
-
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-conn.Done():
-			return remoting.ErrClosed
-		case <-time.After(rivalPeriod):
-		}
-	}
-}
-
-// rival returns the address of another master with this one's name, "" if none answers. The leader of a group and a
-// promoted slave have no rival, because their epoch decides between the two.
-func (r *Registrar) rival(ctx context.Context, conn *remoting.Conn) (string, error) {
-	c := r.Conf()
-	id, _ := r.Identity()
-	configuredMaster := !c.HasMembers() && !c.FailsOver() && c.BrokerRole != conf.RoleSlave
-	if id != 0 || !configuredMaster {
-		return "", nil
-	}
-
-	limited, cancel := context.WithTimeout(ctx, c.RegisterTimeout)
-	defer cancel()
-	list := protocol.NewRequest(protocol.RequestGetBrokerClusterInfo)
-	resp, err := conn.Call(limited, list)
-	if err != nil {
-		return "", err
-	}
-
-	// A name server without a usable list names no rival.
-	if resp.Err() != nil || len(resp.Body) == 0 {
-		return "", nil
-	}
-	var info protocol.ClusterInfo
-	if protocol.DecodeBody(resp.Body, &info) != nil {
-		return "", nil
-	}
-	other := info.BrokerAddrTable[c.BrokerName].BrokerAddrs[0]
-	if other == "" || other == c.Address(c.BrokerIP1, c.ListenPort) {
-		return "", nil
-	}
-
-	// A name server still lists a master for a while after it has died, so check that the other one answers.
-	asked, cancel := context.WithTimeout(ctx, rivalLimit)
-	defer cancel()
-	probe := protocol.NewRequest(protocol.RequestGetBrokerRuntimeInfo)
-	if _, err := r.client.Call(asked, other, probe); err != nil {
-		return "", nil
-	}
-	return other, nil
 }
 
 // Outdated reports whether a name server has an old version of the topics. The request also counts as a heartbeat.
@@ -474,7 +415,7 @@ func (r *Registrar) Outdated(ctx context.Context, conn *remoting.Conn) bool {
 	return resp.GetString("changed") != "false"
 }
 
-// heartbeat renews the registration without sending the topics.
+// heartbeat renews the registration without sending the topics. It also shows a node whose name is taken to mqadmin health.
 func (r *Registrar) heartbeat(conn *remoting.Conn) error {
 	c := r.Conf()
 	req := protocol.NewRequest(protocol.RequestBrokerHeartbeat)
@@ -483,6 +424,9 @@ func (r *Registrar) heartbeat(conn *remoting.Conn) error {
 		BrokerAddr:  c.Address(c.BrokerIP1, c.ListenPort),
 		BrokerName:  c.BrokerName,
 	})
+	if r.rival.Load() != nil {
+		req.Add(health.ExtNameTaken, "true")
+	}
 	return conn.Oneway(req)
 }
 

@@ -28,6 +28,7 @@ func New(n *node.Node, meta *metadata.Service) *Service {
 		Identity: svc.Identity,
 		Foreign:  func() bool { return svc.Role().Foreign },
 		Yielded:  n.Yielded,
+		status:   func() replication.Status { return svc.Store.Status() },
 		dialer:   n.Dialer(),
 		orders:   meta.ApplyOrder,
 		Log:      n.Log,

@@ -30,12 +30,6 @@ func (r *Registrar) identityAt(ctx context.Context, conn *remoting.Conn) (id, ep
 
 // listedAsMaster reports whether a name server has this node as the master, and also another node that could succeed it.
 func (r *Registrar) listedAsMaster(ctx context.Context, conn *remoting.Conn) bool {
-	resp, err := conn.Call(ctx, protocol.NewRequest(protocol.RequestGetBrokerClusterInfo))
-	var info protocol.ClusterInfo
-	if err != nil || resp.Err() != nil || protocol.DecodeBody(resp.Body, &info) != nil {
-		return false
-	}
-	c := r.Conf()
-	addrs := info.BrokerAddrTable[c.BrokerName].BrokerAddrs
-	return len(addrs) > 1 && addrs[protocol.MasterID] == c.ClientAddr()
+	addrs, _ := r.listedNodes(ctx, conn) // the next request reports a failure
+	return len(addrs) > 1 && addrs[protocol.MasterID] == r.Conf().ClientAddr()
 }

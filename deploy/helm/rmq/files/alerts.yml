@@ -87,6 +87,13 @@ groups:
         annotations:
           summary: "Some name servers do not know {{ $labels.node_id }}"
           action: "Start them, or correct namesrvAddr. Clients that ask them do not find this broker."
+      - alert: RmqNameConflict
+        expr: rmq_condition{kind=~"name-conflict|two-masters"}
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is not in the routes, because another broker has its name"
+          action: "Run mqadmin health: it has the details and what to do."
       - alert: RmqConsumerStopped
         expr: max by (consumer_group, topic) (rocketmq_consumer_lag_latency{is_system="false"}) > 10 * 60 * 1000
         for: 5m

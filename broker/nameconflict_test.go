@@ -1,0 +1,103 @@
+package broker
+
+import (
+	"context"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/client"
+	"rmq/internal/health"
+	"rmq/internal/overview"
+	"rmq/remoting/protocol"
+)
+
+func adminAt(t *testing.T, nameServer string) *client.Admin {
+	c, err := client.New(client.Options{NameServers: nameServer})
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = c.Close(context.Background()) })
+	return c.Admin()
+}
+
+// awaitRoutes waits until the routes have a master, and exactly the running nodes of s.
+func (s *replicaSet) awaitRoutes(a *client.Admin) {
+	var want []string
+	for _, b := range s.nodes {
+		if b != nil {
+			want = append(want, b.Config().ClientAddr())
+		}
+	}
+	slices.Sort(want)
+	until(s.t, "the routes have these nodes", func() bool {
+		info, err := a.Cluster(s.t.Context())
+		require.NoError(s.t, err)
+		addrs := info.BrokerAddrTable["broker-a"].BrokerAddrs
+		return addrs[0] != "" && slices.Equal(want, slices.Sorted(maps.Values(addrs)))
+	})
+}
+
+// Proves that no node of a second log with a higher epoch gets the name, also not while the first changes its leader; that
+// health lists them all; and that they register once the first is gone.
+func TestNameBelongsToOneLog(t *testing.T) {
+	t.Parallel()
+	for _, modes := range [][2]string{{"raft", "raft"}, {"raft", "pair"}, {"pair", "raft"}, {"pair", "pair"}} {
+		t.Run(modes[0]+" and "+modes[1], func(t *testing.T) {
+			t.Parallel()
+			nameServer := startWitness(t)
+			a := adminAt(t, nameServer)
+			first := startReplicaSet(t, modes[0], "namesrvAddr="+nameServer)
+			first.awaitRoutes(a)
+			second := startReplicaSet(t, modes[1])
+			second.changeLeader(second.follower())
+			for _, b := range second.nodes {
+				connectAs(t, b, "root", "r").change("namesrvAddr=" + nameServer)
+				awaitKind(t, b, health.NameConflict)
+			}
+			until(t, "health names the conflict", func() bool {
+				conflicts := slices.DeleteFunc(overview.Health(t.Context(), a, "").Nodes, func(n health.Node) bool {
+					return len(n.Conditions) == 0 || n.Conditions[0].Kind != health.NameConflict
+				})
+				return len(conflicts) == len(second.nodes)
+			})
+
+			old := first.leader()
+			first.stop(old)
+			until(t, "the other nodes keep the name", func() bool {
+				conflict := second.nodes[second.leader()].register.Conflict()
+				require.NotEmpty(t, conflict)
+				return slices.ContainsFunc(first.nodes, func(b *Broker) bool {
+					return b != nil && strings.Contains(conflict[0].What, b.Config().ClientAddr())
+				})
+			})
+			first.start(old)
+			first.awaitRoutes(a)
+			first.stopAll()
+			second.awaitRoutes(a)
+		})
+	}
+}
+
+// Proves that a copy of a lone master takes neither its routes nor messages, where the files of both nodes are equal.
+func TestCopyOfLoneMaster(t *testing.T) {
+	t.Parallel()
+	s := failoverPair(t, "brokerId=-1", "brokerRole=SLAVE")
+	s.start(0)
+	s.start(1)
+	s.awaitTicket()
+	master, other := s.leader(), s.follower()
+	s.stop(other)
+	awaitKind(t, s.nodes[master], health.OneCopy)
+	s.stop(master)
+	s.dirs[other] = t.TempDir()
+	require.NoError(t, os.CopyFS(s.dirs[other], os.DirFS(s.dirs[master])))
+	s.awaitRoutes(adminAt(t, s.start(master).Config().NamesrvAddr[0]))
+
+	awaitKind(t, s.start(other), health.TwoMasters)
+	p := connect(t, s.nodes[other])
+	require.Contains(t, p.require(p.call(sendRequest("T", 0, "x")), protocol.ResponseServiceNotAvailable), "is the master")
+	connect(t, s.nodes[master]).send("T", 0, "x")
+}

@@ -37,7 +37,7 @@ func TestPendingMessages(t *testing.T) {
 	b := startBroker(t, o)
 	p := connect(t, b)
 	require.True(t, p.pending("").Writable)
-	p.ask(request(protocol.RequestWipeWritePermOfBroker, "brokerName", "broker-a"), nil)
+	p.ask(request(protocol.RequestWipeWritePermOfBroker, "brokerName", "broker-a", retire.ExtRetired, "true"), nil)
 
 	const retries = message.RetryPrefix + "G"
 	var open *protocol.Command
@@ -100,11 +100,14 @@ func TestRetiredOnAllMembers(t *testing.T) {
 	second, _ := startFifth(t, h, "2")
 	h.elect("1", "127.0.0.1:1")
 	until(t, "the first leads", first.node.Writes)
-	connect(t, first).ask(request(protocol.RequestWipeWritePermOfBroker, "brokerName", "broker-a"), nil)
+	connect(t, first).ask(request(protocol.RequestWipeWritePermOfBroker, "brokerName", "broker-a", retire.ExtRetired, "true"), nil)
 	require.Error(t, connect(t, second).call(request(protocol.RequestGetPendingMessages)).Err())
 
 	until(t, "the follower has the state", second.meta.Topics.Retired)
 	h.elect("2", "127.0.0.1:1")
 	until(t, "the second leads", second.node.Writes)
 	require.Len(t, second.meta.Conditions(), 1)
+
+	connect(t, second).ask(request(protocol.RequestAddWritePermOfBroker, "brokerName", "broker-a"), nil)
+	until(t, "the former leader is open too", func() bool { return !first.meta.Closed() })
 }

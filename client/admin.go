@@ -376,26 +376,35 @@ func (a *Admin) DeleteExpiredCommitLog(ctx context.Context, addr string) error {
 }
 
 // WipeWritePerm makes a broker read-only in the routes of every name server, and returns the number of topics that
-// each of them changed. An rmq broker stores this until [Admin.AddWritePerm]. With Apache's it lasts until the broker
+// each of them changed. This lasts until the master restarts or another node leads; with Apache's broker, also only until it
 // registers a change.
 func (a *Admin) WipeWritePerm(ctx context.Context, brokerName string) (map[string]int, error) {
-	answers, err := a.setWritePerm(ctx, protocol.RequestWipeWritePermOfBroker, brokerName)
+	answers, err := a.setWritePerm(ctx, protocol.RequestWipeWritePermOfBroker, &retire.Header{BrokerName: brokerName})
 	return topicCounts(answers, "wipeTopicCount"), err
 }
 
-// AddWritePerm undoes [Admin.WipeWritePerm].
+// RetireBroker is [Admin.WipeWritePerm] for good: all replicas of an rmq broker store it until [Admin.AddWritePerm].
+func (a *Admin) RetireBroker(ctx context.Context, brokerName string) (map[string]int, error) {
+	answers, err := a.setWritePerm(ctx, protocol.RequestWipeWritePermOfBroker, &retire.Header{BrokerName: brokerName, Retired: true})
+	return topicCounts(answers, "wipeTopicCount"), err
+}
+
+// AddWritePerm undoes [Admin.WipeWritePerm] and [Admin.RetireBroker].
 func (a *Admin) AddWritePerm(ctx context.Context, brokerName string) (map[string]int, error) {
-	answers, err := a.setWritePerm(ctx, protocol.RequestAddWritePermOfBroker, brokerName)
+	answers, err := a.setWritePerm(ctx, protocol.RequestAddWritePermOfBroker, &retire.Header{BrokerName: brokerName})
 	return topicCounts(answers, "addTopicCount"), err
 }
 
 // setWritePerm sends a request to the name servers. Apache's and earlier ones do not pass it on, so then it also goes to the master.
-func (a *Admin) setWritePerm(ctx context.Context, code protocol.RequestCode, brokerName string) (map[string]*protocol.Command, error) {
-	h := &protocol.WritePermHeader{BrokerName: brokerName}
+func (a *Admin) setWritePerm(ctx context.Context, code protocol.RequestCode, h *retire.Header) (map[string]*protocol.Command, error) {
 	answers, err := a.tellServers(ctx, code, h, nil)
+	confirmation := retire.ExtStored
+	if h.Retired {
+		confirmation = retire.ExtRetired
+	}
 	passedOn := true
 	for _, resp := range answers {
-		passedOn = passedOn && resp.GetString(retire.ExtStored) == "true"
+		passedOn = passedOn && resp.GetString(confirmation) == "true"
 	}
 	if passedOn {
 		return answers, err
@@ -403,12 +412,14 @@ func (a *Admin) setWritePerm(ctx context.Context, code protocol.RequestCode, bro
 
 	info, storeErr := a.Cluster(ctx)
 	if storeErr == nil {
-		if addr := info.BrokerAddrTable[brokerName].BrokerAddrs[protocol.MasterID]; addr != "" {
+		if addr := info.BrokerAddrTable[h.BrokerName].BrokerAddrs[protocol.MasterID]; addr != "" {
 			storeErr = a.do(ctx, addr, code, h, nil)
+		} else if h.Retired {
+			storeErr = fmt.Errorf("its master is %w", ErrNotFound)
 		}
 	}
-	if storeErr != nil && !hasCode(storeErr, protocol.ResponseRequestCodeNotSupported) {
-		err = errors.Join(err, fmt.Errorf("broker %s has not stored the change, and may undo it: %w", brokerName, storeErr))
+	if storeErr != nil && (h.Retired || !hasCode(storeErr, protocol.ResponseRequestCodeNotSupported)) {
+		err = errors.Join(err, fmt.Errorf("broker %s has not stored the change, and may undo it: %w", h.BrokerName, storeErr))
 	}
 	return answers, err
 }

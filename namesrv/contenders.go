@@ -13,7 +13,7 @@ func (m *RouteInfoManager) contend(owner any, broker health.Departed) {
 	m.mu.Lock()
 	defer m.unlock()
 	m.contenders[owner] = broker
-	m.departed = slices.DeleteFunc(m.departed, func(d health.Departed) bool { return d.Addr == broker.Addr })
+	m.departed = slices.DeleteFunc(m.departed, func(d departure) bool { return d.Addr == broker.Addr })
 }
 
 func (m *RouteInfoManager) dropContender(owner any) {

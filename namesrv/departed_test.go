@@ -40,4 +40,13 @@ func TestDeparted(t *testing.T) {
 	require.False(t, m.forget("b"))
 	require.True(t, m.forget("a"))
 	require.Empty(t, missed())
+
+	register(1, "stopped:1")
+	register(2, "killed:1")
+	m.Unregister("a", "stopped:1")
+	m.OwnerClosed("killed:1")
+	m.unregister(brokerKey{"a", "slave:1"}, true)
+	require.Equal(t, []string{"killed:1"}, missed(), "the broker is retired")
+	register(0, "slave:1")
+	require.Equal(t, []string{"stopped:1", "killed:1"}, missed())
 }

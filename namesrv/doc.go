@@ -18,7 +18,7 @@
 //
 //	routeinfo routequery  the brokers and topics
 //	ways                  the addresses that producers use when a leader dies
-//	writeperm             wipeWritePerm and addWritePerm, which brokers store
+//	writeperm             wipeWritePerm and addWritePerm, which brokers apply
 //	witness               the requests of a master and its slave with automatic failover
 //	external              the port for clients on another network
 //	health departed       its own conditions; the brokers that have left

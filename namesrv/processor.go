@@ -183,6 +183,7 @@ func (n *NameServer) registerBroker(
 		Topics:       &body.TopicConfigSerializeWrapper,
 		Owner:        c,
 		storesPerm:   req.GetString(retire.ExtStored) == "true",
+		retired:      req.GetString(retire.ExtRetired) != "false",
 		Exhaustive:   cfg.DeleteTopics && (h.Partial == nil || !*h.Partial),
 		Forwards:     h.WriteForwarding != nil && *h.WriteForwarding,
 		Member:       h.WriteForwarding != nil,
@@ -220,7 +221,7 @@ func (n *NameServer) unregisterBroker(
 	req *protocol.Command,
 	h *protocol.UnregisterBrokerHeader,
 ) *protocol.Command {
-	n.routes.Unregister(h.BrokerName, h.BrokerAddr)
+	n.routes.unregister(brokerKey{h.BrokerName, h.BrokerAddr}, req.GetString(retire.ExtRetired) == "true")
 	return succeed(req, nil, nil)
 }
 

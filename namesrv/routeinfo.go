@@ -41,7 +41,7 @@ type RouteInfoManager struct {
 	clusters map[string]map[string]struct{}  // broker names by cluster; each is in brokers
 	live     map[brokerKey]*liveBroker
 	external map[brokerKey]string // see setExternal
-	departed []health.Departed    // oldest first
+	departed []departure          // oldest first
 	notes    []note               // logged once mu is free, because logging may block
 
 	contenders map[any]health.Departed // by connection
@@ -94,6 +94,7 @@ type liveBroker struct {
 	mayLead bool  // it is a master, or a member of a raft group
 
 	storesPerm bool // see Registration
+	retired    bool
 }
 
 // Registration describes a broker as it registers (REGISTER_BROKER).
@@ -115,6 +116,7 @@ type Registration struct {
 
 	// storesPerm is set if the broker stores its write permission. Its topics then always replace those in the routes.
 	storesPerm bool
+	retired    bool // it is, or is of a release that does not say
 	anyID      bool // ID is only a proposal, see freeID
 }
 
@@ -214,8 +216,12 @@ func (m *RouteInfoManager) Register(r *Registration) (Master, error) {
 		mayLead: r.ID == 0 || r.Member,
 
 		storesPerm: r.storesPerm,
+		retired:    r.retired,
 	}
 	m.moveUp(b)
+	if r.ID == protocol.MasterID {
+		m.expectAgain(r.Name)
+	}
 	if before == nil {
 		m.arrive(r)
 		m.note(slog.LevelInfo, "broker registered",
@@ -360,9 +366,14 @@ func lowest(addrs map[int64]string) int64 {
 
 // Unregister removes a broker that is shutting down.
 func (m *RouteInfoManager) Unregister(name, addr string) {
+	m.unregister(brokerKey{name, addr}, false)
+}
+
+func (m *RouteInfoManager) unregister(key brokerKey, retired bool) {
 	m.mu.Lock()
 	defer m.unlock()
-	m.remove(brokerKey{name, addr}, "it was stopped")
+	m.remove(key, "it was stopped")
+	m.noteStop(key, retired)
 }
 
 // OwnerClosed removes and returns the brokers that last used the connection owner.

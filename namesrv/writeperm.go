@@ -14,11 +14,13 @@ import (
 // storeWait bounds the wait for a broker to store its write permission. Apache's tool gives up at 3 s.
 const storeWait = 2800 * time.Millisecond
 
-// setWritePerm answers WIPE_WRITE_PERM_OF_BROKER and ADD_WRITE_PERM_OF_BROKER. An rmq broker stores the change and registers
-// it. For any other it is made in the routes here, and lasts until that broker registers changed topics.
-func (n *NameServer) setWritePerm(c *remoting.Conn, req *protocol.Command, h *protocol.WritePermHeader) *protocol.Command {
-	switch _, stores := n.routes.masterConn(h.BrokerName); {
-	case stores:
+// setWritePerm answers WIPE_WRITE_PERM_OF_BROKER and ADD_WRITE_PERM_OF_BROKER. An rmq master applies the change and registers
+// it. Otherwise it is made in the routes here, and lasts until the broker registers changed topics.
+func (n *NameServer) setWritePerm(c *remoting.Conn, req *protocol.Command, h *retire.Header) *protocol.Command {
+	master, first := n.routes.masterConn(h.BrokerName)
+	changesRetirement := isWipe(req) && h.Retired || !isWipe(req) && first.retired
+	switch {
+	case first.storesPerm && (master != nil || changesRetirement):
 		return n.later(c, req)
 	case isWipe(req):
 		return n.writePermChanged(c, req, n.routes.WipeWritePerm(h.BrokerName))
@@ -43,7 +45,7 @@ func isWipe(req *protocol.Command) bool {
 
 // storeWritePerm passes a request on to the master, and returns the response for the tool.
 func (n *NameServer) storeWritePerm(ctx context.Context, j job) *protocol.Command {
-	h := &protocol.WritePermHeader{BrokerName: j.req.GetString("brokerName")}
+	h := &retire.Header{BrokerName: j.req.GetString("brokerName"), Retired: j.req.GetString(retire.ExtRetired) == "true"}
 	master, _ := n.routes.masterConn(h.BrokerName)
 	if master == nil {
 		return refuse(j.req, fmt.Errorf("broker %s has no master to store its write permission: repeat this once it has", h.BrokerName))
@@ -58,9 +60,14 @@ func (n *NameServer) storeWritePerm(ctx context.Context, j job) *protocol.Comman
 		err = resp.Err()
 	}
 
-	// Operators also use this to keep producers from a broker that hangs, so it must work without the broker.
+	// Operators also use this to keep producers from a broker that hangs, so it must work without the broker. That finds the
+	// request when it resumes.
 	if isWipe(req) {
 		n.routes.WipeWritePerm(h.BrokerName)
+		if resp == nil && !h.Retired {
+			n.log.Warn("broker has not confirmed wipeWritePerm", "broker", h.BrokerName, "err", err)
+			err = nil
+		}
 	}
 	if err != nil {
 		return refuse(j.req, fmt.Errorf("broker %s has not confirmed its write permission, and may undo the change: repeat this: %w",
@@ -69,6 +76,9 @@ func (n *NameServer) storeWritePerm(ctx context.Context, j job) *protocol.Comman
 	topics := n.routes.topicsWhere(func(queues queueList) bool { return queues.has(h.BrokerName) })
 	resp = n.writePermChanged(j.conn, j.req, len(topics))
 	resp.Add(retire.ExtStored, "true")
+	if h.Retired {
+		resp.Add(retire.ExtRetired, "true")
+	}
 	return resp
 }
 
@@ -83,21 +93,21 @@ func (n *NameServer) writePermChanged(c *remoting.Conn, req *protocol.Command, t
 	return succeed(req, &protocol.AddWritePermResponse{AddTopicCount: int32(topics)}, nil)
 }
 
-// masterConn returns the connection of a broker's master or nil, and whether the broker stores its write permission.
-func (m *RouteInfoManager) masterConn(name string) (master *remoting.Conn, stores bool) {
+// masterConn returns the connection of a broker's master or nil, and its node with the lowest id.
+func (m *RouteInfoManager) masterConn(name string) (master *remoting.Conn, first liveBroker) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	b := m.brokers[name]
 	if b == nil {
-		return nil, false
+		return nil, first
 	}
 	id := lowest(b.BrokerAddrs)
 	live := m.live[brokerKey{name, b.BrokerAddrs[id]}]
 	if live == nil {
-		return nil, false
+		return nil, first
 	}
 	if id == protocol.MasterID {
 		master, _ = live.owner.(*remoting.Conn)
 	}
-	return master, live.storesPerm
+	return master, *live
 }

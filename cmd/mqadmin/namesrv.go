@@ -5,25 +5,17 @@ import (
 	"maps"
 	"slices"
 
-	"rmq/client"
 	"rmq/internal/overview"
 )
 
 func namesrvCommands() []command {
-	perm := func(verb string, call permCall) func(*flags) action {
-		return func(f *flags) action {
-			return permAction(f, verb, call)
-		}
-	}
 	return []command{
 		{"getNamesrvConfig", "Show the configuration of the name servers", getNamesrvConfig},
 		{"updateNamesrvConfig", "Change a key of the configuration of the name servers", updateNamesrvConfig},
 		{"updateKvConfig", "Store a key-value pair on the name servers", updateKvConfig},
 		{"deleteKvConfig", "Delete a key-value pair from the name servers", deleteKvConfig},
-		{"wipeWritePerm", "Remove the write permission of a broker from the routes",
-			perm("wipe", (*client.Admin).WipeWritePerm)},
-		{"addWritePerm", "Restore the write permission of a broker in the routes",
-			perm("add", (*client.Admin).AddWritePerm)},
+		{"wipeWritePerm", "Remove the write permission of a broker from the routes, until it restarts", wipeWritePerm},
+		{"addWritePerm", "Restore the write permission of a broker in the routes", addWritePerm},
 	}
 }
 
@@ -89,28 +81,38 @@ func deleteKvConfig(f *flags) action {
 	}
 }
 
-// permCall is a method of [client.Admin] that changes the permission of a named broker. It returns the number of
-// changed topics by name server.
-type permCall func(*client.Admin, context.Context, string) (map[string]int, error)
+func wipeWritePerm(f *flags) action {
+	name := f.need("broker-name", "b", "`name` of the broker")
+	forGood := f.flag("retire", "", "also after restarts and failovers, until addWritePerm")
+	return func(ctx context.Context, t *tool) (any, error) {
+		wipe := t.admin.WipeWritePerm
+		if *forGood {
+			wipe = t.admin.RetireBroker
+		}
+		counts, err := wipe(ctx, *name)
+		return permReport(t, "wipe", *name, counts), err
+	}
+}
 
-// permAction changes the permission of a broker at the name servers.
-func permAction(f *flags, verb string, call permCall) action {
+func addWritePerm(f *flags) action {
 	name := f.need("broker-name", "b", "`name` of the broker")
 	return func(ctx context.Context, t *tool) (any, error) {
-		if verb == "add" {
-			if err := overview.MayWrite(ctx, t.admin, *name); err != nil {
-				return nil, err
-			}
+		if err := overview.MayWrite(ctx, t.admin, *name); err != nil {
+			return nil, err
 		}
-		counts, err := call(t.admin, ctx, *name)
-		data := map[string]any{"broker": *name, "topics": counts}
-		r := &report{data: data}
-		for _, addr := range slices.Sorted(maps.Keys(counts)) {
-			r.and("%s write perm of broker[%s] in name server[%s] OK, %d", verb, *name, addr, counts[addr])
-			if counts[addr] == 0 {
-				t.note("name server %s has no broker named %s: see mqadmin clusterList", addr, *name)
-			}
-		}
-		return r, err
+		counts, err := t.admin.AddWritePerm(ctx, *name)
+		return permReport(t, "add", *name, counts), err
 	}
+}
+
+// permReport shows the number of changed topics by name server.
+func permReport(t *tool, verb, broker string, counts map[string]int) *report {
+	r := &report{data: map[string]any{"broker": broker, "topics": counts}}
+	for _, addr := range slices.Sorted(maps.Keys(counts)) {
+		r.and("%s write perm of broker[%s] in name server[%s] OK, %d", verb, broker, addr, counts[addr])
+		if counts[addr] == 0 {
+			t.note("name server %s has no broker named %s: see mqadmin clusterList", addr, broker)
+		}
+	}
+	return r
 }

@@ -9,9 +9,19 @@ import (
 	"time"
 )
 
-// ExtStored is "true" in the registration of a broker that stores WIPE_WRITE_PERM_OF_BROKER and ADD_WRITE_PERM_OF_BROKER,
-// and in a name server's response to those once the broker has done so.
+// ExtStored is "true" in the registration of a broker that applies WIPE_WRITE_PERM_OF_BROKER and ADD_WRITE_PERM_OF_BROKER
+// itself, and in a name server's response to those if the tool need not send them to the broker.
 const ExtStored = "writePermStored"
+
+// ExtRetired is "true" in a WIPE_WRITE_PERM_OF_BROKER that outlasts restarts, in a name server's confirmation of one, and when
+// a retired broker registers or unregisters. Brokers of 0.6 never send it, and retire at every such request.
+const ExtRetired = "retired"
+
+// Header is the header of WIPE_WRITE_PERM_OF_BROKER with [ExtRetired].
+type Header struct {
+	BrokerName string `ext:"brokerName,required"`
+	Retired    bool   `ext:"retired"`
+}
 
 // Kind is a way in which messages wait at a broker.
 type Kind string

@@ -8,13 +8,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/overview"
+	"rmq/internal/userdiff"
 	"rmq/remoting/protocol"
 	"rmq/test/local"
 )
 
-// Proves that a broker stores the wipeWritePerm that Apache's tool sends to a name server: it outlasts changes of topics,
-// a restart and an empty name server. addWritePerm then gives each topic its own permission back.
-func TestRetiredBrokerStaysRetired(t *testing.T) {
+// Proves that the wipeWritePerm of Apache's tool outlasts changes of topics but no restart, and a retirement also a restart and
+// an empty name server. addWritePerm gives each topic its own permission back. Only a broker that should return is missed.
+func TestWipedAndRetiredBroker(t *testing.T) {
 	c := startCluster(t, "a")
 	c.Topic("T", 1)
 	ctx := t.Context()
@@ -40,7 +41,21 @@ func TestRetiredBrokerStaysRetired(t *testing.T) {
 	require.NoError(t, admin.DeleteTopicFrom(ctx, c.Brokers[0], "New"))
 	has("T", protocol.PermRead)
 
-	c.brokers["a"].stop(t)
+	stop := func() (missed []string) {
+		c.brokers["a"].stop(t)
+		missed, err := userdiff.Absent(ctx, admin, "DefaultCluster")
+		require.NoError(t, err)
+		return missed
+	}
+	require.Equal(t, []string{"a"}, stop())
+	c.start("a")
+	has("T", protocol.PermRead|protocol.PermWrite)
+
+	_, err := admin.RetireBroker(ctx, "a")
+	require.NoError(t, err)
+	require.Empty(t, stop())
+	_, err = admin.RetireBroker(ctx, "a")
+	require.ErrorContains(t, err, "has not stored")
 	empty, err := local.Namesrv(t.TempDir(), nil, c.log)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, local.Stop(empty.Shutdown)) }()
@@ -52,4 +67,8 @@ func TestRetiredBrokerStaysRetired(t *testing.T) {
 	tell(protocol.RequestAddWritePermOfBroker)
 	has("T", protocol.PermRead|protocol.PermWrite)
 	has("Moving", protocol.PermRead)
+
+	tell(protocol.RequestWipeWritePermOfBroker)
+	require.NoError(t, admin.DeleteTopics(ctx, "DefaultCluster", []string{"T", "Moving"}))
+	require.Empty(t, stop(), "it is closed, and has no topics")
 }

@@ -101,7 +101,7 @@ func (c *census) noteTopics(ctx context.Context) {
 		c.noteRetries(g)
 	}
 
-	open := !svc.meta.Topics.Retired() && svc.Conf().BrokerPermission&protocol.PermWrite != 0
+	open := !svc.meta.Closed()
 	c.result.Writable = open && len(c.topics) == 0
 	readers := c.readers()
 	for _, t := range c.configs() {

@@ -41,6 +41,8 @@ type Service struct {
 	OnAdopted func()                     // another node has changed topics
 	OnEmptied func(topics []string)      // the queues of deleted topics have lost their messages
 	OnGone    func(gone map[string]bool) // a crash has interrupted the deletion of topics
+
+	Wiped atomic.Bool // wipeWritePerm applies, until this process ends or another node leads
 }
 
 // New makes the feature and registers its tables.

@@ -3,6 +3,7 @@ package metadata
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"rmq/broker/internal/names"
@@ -46,11 +47,28 @@ func (m *TopicConfigManager) SetRetired(ctx context.Context, retired bool) error
 	return m.publish(ctx)
 }
 
+// Closed reports whether routes send no producers to this broker.
+func (svc *Service) Closed() bool {
+	return svc.Wiped.Load() || svc.Topics.Retired() || svc.Conf().BrokerPermission&protocol.PermWrite == 0
+}
+
+// Retiring reports whether this broker is not meant to return from a stop. One that is closed only until its restart counts once
+// all its topics are deleted, which is the way to retire a broker with Apache's commands.
+func (svc *Service) Retiring() bool {
+	ofUser := func(c *protocol.TopicConfig) bool {
+		return !svc.Topics.IsSystem(c.TopicName) && !names.IsOfGroup(c.TopicName)
+	}
+	return svc.Topics.Retired() || svc.Closed() && !slices.ContainsFunc(svc.Topics.All(), ofUser)
+}
+
 // Conditions implements [feature.Feature].
 func (svc *Service) Conditions() []health.Condition {
-	since := svc.Topics.retiredSince()
-	if since == "" || !svc.Leads() {
-		return nil
+	switch since := svc.Topics.retiredSince(); {
+	case since != "":
+		return []health.Condition{health.Retired.New("wipeWritePerm has retired this broker at %s", since)}
+	case svc.Wiped.Load():
+		c := health.Retired.New("wipeWritePerm has closed this broker to producers until it restarts")
+		return []health.Condition{c.Do("restart it, or run mqadmin addWritePerm; wipeWritePerm --retire closes it for good")}
 	}
-	return []health.Condition{health.Retired.New("wipeWritePerm has retired this broker at %s", since)}
+	return nil
 }

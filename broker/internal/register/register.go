@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -62,6 +63,7 @@ type Registrar struct {
 	Foreign func() bool
 	// status returns the present state of the log. It may be nil.
 	status func() replication.Status
+	meta   *metadata.Service // may be nil
 
 	rival  atomic.Pointer[rival] // nil while the name is this node's
 	logged run.Seldom
@@ -493,7 +495,7 @@ func (r *Registrar) register(
 	if c.BrokerPermission != int(protocol.PermRead|protocol.PermWrite) {
 		mask = int32(c.BrokerPermission)
 	}
-	if r.Topics.Retired() {
+	if r.Topics.Retired() || r.meta != nil && r.meta.Closed() {
 		mask &^= protocol.PermWrite
 	}
 	for _, topic := range topics {
@@ -548,6 +550,7 @@ func (r *Registrar) register(
 		req.Add(witness.ExtAnyID, "true")
 	}
 	req.Add(retire.ExtStored, "true")
+	req.Add(retire.ExtRetired, strconv.FormatBool(r.Topics.Retired()))
 
 	ctx, cancel := context.WithTimeout(ctx, c.RegisterTimeout)
 	defer cancel()
@@ -598,6 +601,9 @@ func (r *Registrar) unregister(ctx context.Context, addr string) error {
 		ClusterName: c.BrokerClusterName,
 		BrokerID:    id,
 	})
+	if r.meta != nil && r.meta.Retiring() {
+		req.Add(retire.ExtRetired, "true")
+	}
 
 	conn, err := r.client.Conn(ctx, addr)
 	if err == nil {

@@ -29,6 +29,7 @@ func New(n *node.Node, meta *metadata.Service) *Service {
 		Foreign:  func() bool { return svc.Role().Foreign },
 		Yielded:  n.Yielded,
 		status:   func() replication.Status { return svc.Store.Status() },
+		meta:     meta,
 		dialer:   n.Dialer(),
 		orders:   meta.ApplyOrder,
 		Log:      n.Log,

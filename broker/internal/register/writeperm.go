@@ -7,8 +7,10 @@ import (
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
+	"rmq/internal/retire"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
+	"rmq/replication"
 )
 
 // Routes implements [feature.Feature]. Tools send these requests to name servers. rmq's pass them on over the connection
@@ -22,13 +24,34 @@ func (svc *Service) Routes(m *rpc.Mux) {
 }
 
 // setWritePerm answers 205 and 327.
-func (svc *Service) setWritePerm(x *rpc.Exchange, h *protocol.WritePermHeader) error {
+func (svc *Service) setWritePerm(x *rpc.Exchange, h *retire.Header) error {
 	if name := svc.Conf().BrokerName; h.BrokerName != name {
 		return reject.Invalidf("this is broker %s, not %.127q", name, h.BrokerName)
 	}
 	ctx, cancel := metadata.CreateContext()
 	defer cancel()
-	return svc.meta.Topics.SetRetired(ctx, x.Req.Code == int32(protocol.RequestWipeWritePermOfBroker))
+	topics := svc.meta.Topics
+	wipe := x.Req.Code == int32(protocol.RequestWipeWritePermOfBroker)
+	if svc.meta.Wiped.Swap(wipe) != wipe {
+		svc.Log.Info("write permission in routes changed", "wiped", wipe)
+	}
+	switch {
+	case wipe && h.Retired, !wipe && topics.Retired():
+		return topics.SetRetired(ctx, wipe)
+	case wipe:
+		svc.Registrar.Changed(ctx, nil)
+	default:
+		// Only the new version matters, which a full disk does not prevent.
+		_ = topics.SetRetired(ctx, false)
+	}
+	return nil
+}
+
+// RoleChanged implements [feature.Feature]. A wipeWritePerm must not come back with the lead.
+func (svc *Service) RoleChanged(st replication.Status) {
+	if st.Role == replication.Follower && st.Leader != "" {
+		svc.meta.Wiped.Store(false)
+	}
 }
 
 // nameServerHandler serves the requests that name servers pass on. They have checked the sender, and decide the routes anyway.

@@ -10,8 +10,6 @@ import (
 )
 
 const (
-	// drainLimit leaves two seconds of 35 to the stop itself.
-	drainLimit = 33 * time.Second
 	// clientQuiet is longer than the 3 s for which Apache's consumers pause after an error.
 	clientQuiet = 5 * time.Second
 	// leaderGrace is the time for which a drain continues without a leader.
@@ -28,7 +26,7 @@ type leaving struct {
 }
 
 // Drain prepares a [Broker.Shutdown] that clients do not notice. The node hands the lead over if its mode has failover,
-// leaves the routes, and serves and forwards until its clients have moved, for less than 35 s.
+// leaves the routes, and serves and forwards until its clients have moved, for drainTimeoutMillis at most.
 //
 // It does not wait if no other node leads, nor for rmq's own clients, which move at once. The end of ctx ends the wait.
 // Only Shutdown may follow.
@@ -38,7 +36,8 @@ func (b *Broker) Drain(ctx context.Context) {
 		return
 	}
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, drainLimit)
+	limit := n.Conf().DrainTimeout
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	b.noteRouted(began)
 	n.Draining.Store(true)
@@ -55,11 +54,15 @@ func (b *Broker) Drain(ctx context.Context) {
 	expiry := b.leaving.routed.Add(node.RouteLife)
 	b.leaving.mu.Unlock()
 	if count := b.staying(expiry); count > 0 {
-		n.Log.Info("draining: waiting for clients to move", "connections", count, "atMost", drainLimit)
+		n.Log.Info("draining: waiting for clients to move", "connections", count, "atMost", limit)
 		why := b.awaitClients(ctx, expiry)
 		n.Log.Info("drain ended", "why", why, "took", time.Since(began))
 	}
-	b.clients.ReturnLastOffsets(ctx)
+
+	// Consumers that have not moved in time have committed their offsets here.
+	last, end := context.WithTimeout(context.WithoutCancel(ctx), leaderGrace)
+	defer end()
+	b.clients.ReturnLastOffsets(last)
 }
 
 // awaitClients blocks while waiting helps clients, and returns why it no longer does.

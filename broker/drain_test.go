@@ -92,3 +92,14 @@ func TestDrainingMemberGetsNoLead(t *testing.T) {
 	transfer := request(protocol.RequestTransferLeader, "peer", member.Config().DLegerSelfID)
 	require.Contains(t, s.root().refused(transfer, protocol.ResponseSystemError), "is stopping")
 }
+
+// Proves that the key ends a drain long before an idle client's route expires, and that the leader hands over even without time.
+func TestDrainEndsInTime(t *testing.T) {
+	t.Parallel()
+	s := startReplicaSet(t, "raft", "drainTimeoutMillis=0")
+	old := s.nodes[s.leader()]
+	awaitInSync(t, old, 2)
+	idleProducer(t, old)
+	require.Eventually(t, startDrain(t.Context(), t, old), node.RouteLife/2, time.Millisecond)
+	awaitRole(t, old, false)
+}

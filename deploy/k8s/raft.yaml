@@ -363,6 +363,7 @@ spec:
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: RMQ_SUPERVISED, value: "yes"}
+            - {name: RMQ_DRAIN_TIMEOUT_MILLIS, value: "33000"} # the image's is short, for docker stop
             # With these two, mqadmin needs no flags in this pod.
             - {name: NAMESRV_ADDR, value: "rmq-namesrv-0.default.svc:9876;rmq-namesrv-1.default.svc:9876"}
             - {name: ROCKETMQ_HOME, value: /run/rmq}

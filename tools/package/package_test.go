@@ -362,6 +362,10 @@ func TestImage(t *testing.T) {
 	r := &root{dir: dir, uid: containerUser, env: c.Config.Env}
 	r.serve(t, append(c.Config.Cmd, "--bindAddress=127.0.0.1", "--brokerIP1=127.0.0.1", "--listenPort="+freePort(t), "--namesrvAddr=127.0.0.1:"+server)...)
 	r.roundTrip(t, "127.0.0.1:"+server)
+	keys, err := r.command(t.Context(), "mqbroker", "-p").Output()
+	if !regexp.MustCompile(`drainTimeoutMillis=5000\b`).Match(keys) {
+		t.Errorf("the drain does not fit into docker stop: %v: %s", err, keys)
+	}
 	check := c.Config.Healthcheck.Test[1:]
 	if out, err := r.command(t.Context(), check...).CombinedOutput(); err != nil {
 		t.Errorf("%v: %v: %s", check, err, out)

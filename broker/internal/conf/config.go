@@ -47,6 +47,7 @@ type Config struct {
 	ConnectionMaxIdle time.Duration `prop:"serverChannelMaxIdleTimeSeconds,unit=s,min=1"`
 	RegisterPeriod    time.Duration `prop:"registerNameServerPeriod,live,unit=ms,clamp=10000..60000"`
 	RegisterTimeout   time.Duration `prop:"registerBrokerTimeoutMills,live,unit=ms,min=1"`
+	DrainTimeout      time.Duration `prop:"drainTimeoutMillis,live,unit=ms"`
 	ForceRegister     bool          `prop:"forceRegister,live"`                     // also when nothing has changed
 	MetricSeries      int           `prop:"metricsOtelCardinalityLimit,live,min=1"` // with more topics, metrics show totals
 
@@ -331,6 +332,8 @@ func LoadConfig(o LoadOptions) (*Settings, []config.Notice, error) {
 		"NAMESRV_ADDR":  "namesrvAddr",
 		"ROCKETMQ_HOME": "rocketmqHome",
 		"ROCKETMQ_ZONE": "zoneName",
+
+		"RMQ_DRAIN_TIMEOUT_MILLIS": "drainTimeoutMillis",
 	})
 	return known.Load(defaults, o.Strict, tls, env, o.Env, file, o.Flags)
 }

@@ -24,6 +24,7 @@ func DefaultConfig() Config {
 		ConfigBlackList:   []string{"configBlackList", "brokerConfigPath", "rocketmqHome"},
 		ConnectionMaxIdle: 120 * time.Second,
 		RegisterPeriod:    30 * time.Second,
+		DrainTimeout:      33 * time.Second,
 		RegisterTimeout:   24 * time.Second,
 		ForceRegister:     true,
 		MetricSeries:      50_000,

@@ -30,7 +30,7 @@ import (
 // ownKeys are the live keys that may differ between the members of a group: they depend on the machine and its disk, or
 // set the time of a member's housekeeping. All other live keys are shared.
 var ownKeys = conf.Names(`
-	logLevel enableControllerMode
+	logLevel enableControllerMode drainTimeoutMillis
 	sendMessageThreadPoolNums pullMessageThreadPoolNums endTransactionThreadPoolNums
 	sendThreadPoolQueueCapacity pullThreadPoolQueueCapacity litePullThreadPoolQueueCapacity queryThreadPoolQueueCapacity
 	clientManagerThreadPoolQueueCapacity consumerManagerThreadPoolQueueCapacity heartbeatThreadPoolQueueCapacity

@@ -45,6 +45,11 @@ var identityKeys = group{"Identity and registration", []text{
 		meaning: "Timeout of a registration request.",
 	},
 	{
+		key: "drainTimeoutMillis",
+		meaning: "Longest time for which a stopping node waits until its clients have moved to a replica. " +
+			"`$RMQ_DRAIN_TIMEOUT_MILLIS` replaces the default, and is 5000 in the container image.",
+	},
+	{
 		key: "forceRegister",
 		meaning: "Send all topics in every periodic registration. " +
 			"With `false`, they are sent only if the name server's copy is outdated.",

@@ -52,6 +52,9 @@ securityContext:
 env:
   - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
   - {name: RMQ_SUPERVISED, value: "yes"}
+  {{- if .drains }}
+  - {name: RMQ_DRAIN_TIMEOUT_MILLIS, value: "33000"} # the image's is short, for docker stop
+  {{- end }}
   # With these two, mqadmin needs no flags in this pod.
   - {name: NAMESRV_ADDR, value: {{ include "rmq.nameServers" . | quote }}}
   - {name: ROCKETMQ_HOME, value: /run/rmq}

@@ -59,7 +59,7 @@ spec:
       containers:
         - name: broker
           command: [mqbroker, --strict-config, -c, /etc/rmq/chart/$(POD_NAME).conf, --config-dir=/etc/rmq/secret]
-          {{- include "rmq.container" (dict "Values" $.Values "Release" $.Release "Chart" $.Chart "bucketKeys" true) | nindent 10 }}
+          {{- include "rmq.container" (dict "Values" $.Values "Release" $.Release "Chart" $.Chart "bucketKeys" true "drains" true) | nindent 10 }}
             - {name: config, mountPath: /etc/rmq/chart, readOnly: true}
             - {name: secret, mountPath: /etc/rmq/secret, readOnly: true}
             - {name: store, mountPath: /var/lib/rmq}

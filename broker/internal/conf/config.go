@@ -309,9 +309,6 @@ func LoadConfig(o LoadOptions) (*Settings, []config.Notice, error) {
 	if o.Hostname == nil {
 		o.Hostname = os.Hostname
 	}
-	if o.LocalIP == nil {
-		o.LocalIP = localIP
-	}
 
 	defaults := DefaultConfig()
 	if home := o.Getenv("HOME"); home != "" {
@@ -431,10 +428,13 @@ func (c *Config) complete(o LoadOptions) {
 	})
 	fill(&c.BrokerIP1, func() string {
 		// Clients cannot connect to a wildcard address.
-		if config.IsWildcard(c.BindAddress) {
+		switch {
+		case !config.IsWildcard(c.BindAddress):
+			return c.BindAddress
+		case o.LocalIP != nil:
 			return o.LocalIP()
 		}
-		return c.BindAddress
+		return chooseAddr(hostAddrs(), c.NamesrvAddr, sourceTo).String()
 	})
 	fill(&c.BrokerIP2, func() string {
 		return c.BrokerIP1
@@ -701,22 +701,4 @@ func (c *Config) EngineOptions() engine.Options {
 		o.TailCache = min(o.TailCache, limit/16)
 	}
 	return o
-}
-
-// localIP returns an IPv4 address of this host: the first that is neither a loopback nor in 192.168, else the last
-// that is not a loopback (org.apache.rocketmq.remoting.common.RemotingHelper.getLocalAddress).
-func localIP() string {
-	last := "127.0.0.1"
-	addrs, _ := net.InterfaceAddrs() // without any it is the loopback
-	for _, a := range addrs {
-		ip, ok := a.(*net.IPNet)
-		if !ok || ip.IP.To4() == nil || !ip.IP.IsGlobalUnicast() {
-			continue
-		}
-		last = ip.IP.String()
-		if !strings.HasPrefix(last, "192.168.") {
-			break
-		}
-	}
-	return last
 }

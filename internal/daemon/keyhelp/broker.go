@@ -81,7 +81,7 @@ var addressKeys = group{"Addresses and ports", []text{
 	{
 		key:      "brokerIP1",
 		syntax:   "IP address or host name",
-		computed: "`bindAddress`, or an address of the host",
+		computed: "`bindAddress`, or the address by which the host reaches a name server",
 		meaning:  "Address advertised to clients.",
 	},
 	{

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/names"
+	"rmq/broker/internal/node"
 	"rmq/broker/transaction"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -104,12 +105,13 @@ func TestWaitingMessagesKeepTheirRights(t *testing.T) {
 	team.refused(pullRequest(names.ToolsGroup, "B", 0, 0, "*", 0), noRight)
 }
 
-// Proves that a member with the right to one of its group's two topics neither gets nor skips the retries of the other.
+// Proves that a user with the right to one of its group's two topics neither gets nor skips the retries that a member with both will get.
 func TestRetriesOfTwoTopics(t *testing.T) {
 	root := startProtected(t)
 	one := root.newUser(t, "one", "Topic:A", "Group:G")
 	both := root.newUser(t, "both", "Topic:A", "Topic:B", "Group:G")
 	const retries = "%RETRY%G"
+	both.beat("of-both", "G", "B")
 	for _, body := range []string{"A0", "B1", "A2"} {
 		both.send(retries, 0, body, names.PropRetryTopic, body[:1])
 	}
@@ -184,4 +186,34 @@ func TestSendsOfUsers(t *testing.T) {
 	shop.refused(sendRequest("A2", 0, "x"), noRight)
 	require.Nil(t, root.b.Topics.Get("A2"))
 	shop.send("A1", 0, "x")
+}
+
+// Proves that a bare topic name in a retry belongs to the group's namespace, and that this opens no message from outside.
+func TestRetriesInNamespace(t *testing.T) {
+	root := startProtected(t)
+	root.ask(topicRequest("ns%A"), nil)
+	shop := root.newUser(t, "shop", "Topic:ns%*", "Group:ns%*", "Topic:%DLQ%ns%*")
+	outside := root.newUser(t, "outside", "Topic:A", "Topic:B", "Group:*", "Topic:%DLQ%*")
+	giveUp := func(body, topic string, more ...string) *protocol.Command {
+		return with(sendRequest("%RETRY%ns%G", 0, body, append(more, names.PropRetryTopic, topic)...), "j", "99") // reconsumeTimes
+	}
+	shop.ask(giveUp("inside", "A"), nil)
+	shop.ask(giveUp("resent", "A", message.PropWait, "false"), nil)
+	shop.ask(giveUp("of another broker", "C"), nil)
+	shop.refused(giveUp("x", "B"), noRight)
+	shop.refused(giveUp("x", "other%A"), noRight)
+	outside.refused(giveUp("x", "A"), noRight)
+	outside.ask(giveUp("B outside", "B"), nil)
+	sent := outside.send("A", 0, "A outside")
+	outside.ask(aboutSent(t, sent, protocol.RequestConsumerSendMsgBack, "group", "ns%G", "delayLevel", "-1"), nil)
+
+	const dead = "%DLQ%ns%G"
+	earlier := node.Draft{Message: message.Message{Topic: dead, Body: []byte("of an earlier release")}}
+	earlier.BornHost, earlier.StoreHost = root.b.node.StoreHost, root.b.node.StoreHost
+	earlier.Replace(names.PropRetryTopic, "A")
+	require.Nil(t, root.b.node.StoreInternal(&earlier))
+	root.dispatched()
+	require.Equal(t, []string{"inside", "resent", "of another broker", "of an earlier release"},
+		shop.pull(names.ToolsGroup, dead, 0, 0, "*", 0).bodies())
+	require.Equal(t, []string{"B outside", "A outside"}, outside.pull(names.ToolsGroup, dead, 0, 0, "*", 0).bodies())
 }

@@ -1,7 +1,6 @@
 package metadata
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"time"
@@ -36,22 +35,6 @@ func (svc *Service) CheckMessage(who auth.Caller, m *message.Record, oneOf auth.
 	}
 	if own := svc.OwnTopic(topic, m.Properties); own != nil {
 		return who.CheckMessage(own, oneOf)
-	}
-	return nil
-}
-
-// OwnTopic returns the topic to which a message in a retry or dead-letter topic was first sent, or nil if it has none.
-func (svc *Service) OwnTopic(place []byte, props message.Properties) []byte {
-	if own := props.Get(names.PropRetryTopic); len(own) > 0 {
-		return own
-	}
-	// Apache's broker keeps the retries of pop consumers in %RETRY%GROUP_TOPIC, or with a plus, without the property.
-	name, isRetry := bytes.CutPrefix(place, []byte(message.RetryPrefix))
-	for i, c := range name {
-		splits := isRetry && (c == '_' || c == '+')
-		if splits && svc.Groups.GetBytes(name[:i]) != nil && svc.Topics.GetBytes(name[i+1:]) != nil {
-			return name[i+1:]
-		}
 	}
 	return nil
 }

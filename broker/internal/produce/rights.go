@@ -9,7 +9,6 @@ import (
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/names"
-	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -99,7 +98,7 @@ func (svc *Service) checkTopicsOf(who auth.Caller, group string) *reject.Error {
 	return metadata.Denied(svc.meta.CheckMessage(who, &m, auth.Sub))
 }
 
-// checkTaken rejects a retry that none of the members of a group may consume. Their own retries would wait behind it.
+// checkTaken rejects a retry that none of the members of a group may consume. It would only become one of their dead letters.
 func (svc *Service) checkTaken(group string, topic []byte) *reject.Error {
 	members := svc.clients.Consumers.Members(group)
 	takes := func(ch *clients.ClientChannel) bool {
@@ -128,7 +127,7 @@ func (svc *Service) checkSendBack(who auth.Caller, group string, pos int64) *rej
 	r.Each(func(rec []byte) {
 		var m message.Record
 		if message.ParseRecord(rec, &m) == nil {
-			own = node.RetryDraft(&m).Properties.Get(names.PropRetryTopic)
+			own = svc.meta.RetryDraft(&m).Properties.Get(names.PropRetryTopic)
 		}
 	})
 	if own == nil {

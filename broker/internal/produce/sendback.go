@@ -98,7 +98,7 @@ func (svc *Service) takeBack(req *protocol.Command, h *SendBackHeader) *reject.E
 	r.Each(func(rec []byte) {
 		var m message.Record
 		if err = message.ParseRecord(rec, &m); err == nil {
-			d = node.RetryDraft(&m)
+			d = svc.meta.RetryDraft(&m)
 		}
 	})
 	if err != nil {

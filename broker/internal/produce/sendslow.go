@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmq/broker/internal/metadata"
+	"rmq/broker/internal/names"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
 	"rmq/message"
@@ -150,6 +151,9 @@ func (svc *Service) sendSlowly(cs *sendConn, req *protocol.Command) {
 	if err := protocol.ParseSendHeader(req, &h); err != nil {
 		svc.refuseSend(cs, req, reject.New(protocol.ResponseSystemError, err.Error()))
 		return
+	}
+	if names.IsOfGroup(h.Topic) && !h.Batch {
+		h.Properties = svc.meta.NameOwnTopic(h.Topic, h.Properties)
 	}
 	if no := svc.checkRights(svc.meta.Caller(cs.Wire, req), req, &h); no != nil {
 		svc.refuseSend(cs, req, no)

@@ -11,6 +11,7 @@ import (
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/node"
 	"rmq/broker/transaction"
+	"rmq/internal/withheld"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -216,4 +217,61 @@ func TestRetriesInNamespace(t *testing.T) {
 	require.Equal(t, []string{"inside", "resent", "of another broker", "of an earlier release"},
 		shop.pull(names.ToolsGroup, dead, 0, 0, "*", 0).bodies())
 	require.Equal(t, []string{"B outside", "A outside"}, outside.pull(names.ToolsGroup, dead, 0, 0, "*", 0).bodies())
+}
+
+// Proves that each retry which its group may no longer read becomes one dead letter, and blocks neither the later retries nor a
+// reader of the dead letters.
+func TestRetriesWithoutRight(t *testing.T) {
+	const retries, dead, old = "%RETRY%G", "%DLQ%G", 40
+	for way, consume := range map[string]func(p *peer, group, topic string) []string{
+		"pull": func(p *peer, group, topic string) []string {
+			first := p.call(pullRequest(group, topic, 0, 0, "*", 0))
+			if len(first.Body) > 0 {
+				return parsePulled(t, first).bodies()
+			}
+			p.require(first, protocol.ResponsePullRetryImmediately)
+			return p.pull(group, topic, 0, 0, "*", 0).bodies() // as after a lost response
+		},
+		"pop": func(p *peer, group, topic string) []string {
+			return p.bodiesOf(popRequest(group, topic, time.Hour, 0, "initMode=0"))
+		},
+	} {
+		root := startProtected(t)
+		app := root.newUser(t, "app", "Topic:A", "Topic:B", "Group:*", "Topic:"+dead)
+		for range old {
+			app.send(retries, 0, "old", names.PropRetryTopic, "A")
+		}
+		root.dispatched()
+		if way == "pop" {
+			taken := app.pop(popRequest("G", retries, time.Hour, 0, "maxMsgNums=1"))
+			require.Equal(t, protocol.ResponseSuccess, app.hide("G", retries, taken[0], 0))
+		}
+		root.putPolicies("app", "-Topic:A")
+		app.beat("of-app", "G", "B")
+		app.send(retries, 0, "new", names.PropRetryTopic, "B")
+		root.dispatched()
+		require.Equal(t, []string{"new"}, consume(app, "G", retries), way)
+
+		require.Equal(t, strconv.Itoa(old), app.send(dead, 0, "dead", names.PropRetryTopic, "B").GetString("queueOffset"), way)
+		root.dispatched()
+		require.Equal(t, []string{"dead"}, consume(app, "Reader", dead), way)
+		require.Equal(t, []int64{old - 1}, withheld.Offsets(app.call(pullRequest(names.ToolsGroup, dead, 0, old-1, "*", 0)).Remark))
+		root.putPolicies("app", "Topic:A")
+		require.Equal(t, []string{"old", "dead"}, app.pull("Reader", dead, 0, old-1, "*", 0).bodies(), way)
+	}
+}
+
+// Proves that a follower, which cannot store the dead letter, sends the group to the leader.
+func TestRetryWithoutRightAtFollower(t *testing.T) {
+	eachReplicaSet(t, func(t *testing.T, s *replicaSet) {
+		root := s.root()
+		root.newUser(t, "app", "Group:G")
+		root.send("%RETRY%G", 0, "old", names.PropRetryTopic, "A")
+		s.settle()
+		p := connectAs(t, s.nodes[s.follower()], "app", "p")
+		until(t, "the follower has the topic", func() bool { return p.b.Topics.Get("%RETRY%G") != nil })
+		resp := p.call(pullRequest("G", "%RETRY%G", 0, 0, "*", time.Minute))
+		p.require(resp, protocol.ResponsePullRetryImmediately)
+		require.Equal(t, "0 0", resp.GetString("nextBeginOffset")+" "+resp.GetString("suggestWhichBrokerId"))
+	}, protected...)
 }

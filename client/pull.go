@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"rmq/internal/withheld"
 	"rmq/remoting/protocol"
 )
 
@@ -45,6 +46,9 @@ type PullResult struct {
 	Messages []*MessageExt
 	Next     int64 // offset to go on from
 	Min, Max int64 // of the queue
+	// Withheld has the first queue offsets of retries or dead letters that [Client.Pull] has passed, because the user has no
+	// right to their original topics.
+	Withheld []int64
 
 	suggested int64   // id of the broker to pull from next
 	found     int     // sound records in the response, also those that the subscription does not want
@@ -262,6 +266,7 @@ func parsePull(resp *protocol.Command, r *pullRequest) (*PullResult, error) {
 		return nil, err
 	}
 	res.Next = h.NextBeginOffset
+	res.Withheld = withheld.Offsets(resp.Remark)
 	res.Min = h.MinOffset
 	res.Max = h.MaxOffset
 	res.suggested = h.SuggestBrokerID

@@ -22,7 +22,7 @@ var floors = map[string]int{
 	"rmq/internal/sendtime": -1, "rmq/internal/sendtime/storeevents": 3,
 	"rmq/internal/evidence": -1, "rmq/internal/background": -1, "rmq/internal/gather": 0, "rmq/internal/attribute": -1, "rmq/internal/quota": 0, "rmq/internal/attribute/unused": 3,
 	"rmq/internal/health": -1, "rmq/internal/columns": -1, "rmq/internal/verdict": -1, "rmq/internal/texttable": -1, "rmq/internal/page": 0, "rmq/internal/borrow": 0,
-	"rmq/internal/holdup": -1, "rmq/internal/retire": -1, "rmq/message": 0, "rmq/engine/format": 0, "rmq/remoting/protocol": 0, "rmq/filter": 0,
+	"rmq/internal/holdup": -1, "rmq/internal/retire": -1, "rmq/internal/withheld": -1, "rmq/message": 0, "rmq/engine/format": 0, "rmq/remoting/protocol": 0, "rmq/filter": 0,
 	"rmq/internal/objectstore": 0, "rmq/internal/bakfile": 0, "rmq/internal/topicdirs": 0, "rmq/internal/certs": 0, "rmq/internal/daemon": 1, "rmq/internal/vfs/powercut": 0,
 	"rmq/engine/mappedfile": 1, "rmq/internal/resume": 1, "rmq/auth": 1, "rmq/internal/factor": 1, "rmq/internal/factor/brokerkeys": 6,
 	"rmq/engine":           2,

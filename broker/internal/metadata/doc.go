@@ -6,8 +6,10 @@
 //		the feature and its tables
 //	topic* subscriptiongroup groupattributes users
 //		the managers
-//	rights
-//		who may get a message that waits outside its topic
+//	rights owntopic
+//		who may get a message that waits outside its topic; which topic that is
+//	deadletter
+//		the dead letters that the broker itself makes
 //	retired
 //		a broker that has left the routes of producers
 //	suspension

@@ -354,7 +354,7 @@ func (svc *Service) filterOfGroup(p *PullParams, h *protocol.PullHeader, g *clie
 	return nil, forbidNothing
 }
 
-// read looks for records. With inMemory it gives up, and returns false, if it would have to read a file.
+// read looks for records. With inMemory it gives up, and returns false, if it would have to wait for a file.
 func (op *PullOp) read(inMemory bool) bool {
 	svc := op.cs.svc
 
@@ -403,12 +403,15 @@ func (op *PullOp) read(inMemory bool) bool {
 		op.query.MaxScan = max(configured, requested)
 	}
 
-	op.screen = Screen{}
-	err := svc.Read(&op.Result, &op.query)
-	op.screen.End(&op.PullParams, &op.Result)
-	if inMemory && errors.Is(err, engine.ErrCold) {
+	err := op.readScreened()
+	blocked := op.screen.HasRetries() && svc.Leads()
+	if inMemory && (blocked || errors.Is(err, engine.ErrCold)) {
 		op.Result.Release()
 		return false
+	}
+	if blocked && op.screen.GiveUp(&op.PullParams) {
+		op.Result.Release()
+		err = op.readScreened()
 	}
 	if err != nil {
 		svc.PullTrouble.Log(svc.Log, "pull",
@@ -416,6 +419,13 @@ func (op *PullOp) read(inMemory bool) bool {
 	}
 	op.err = err
 	return true
+}
+
+func (op *PullOp) readScreened() error {
+	op.screen = Screen{}
+	err := op.cs.svc.Read(&op.Result, &op.query)
+	op.screen.End(&op.Result)
+	return err
 }
 
 // maxPullBytes leaves room for a header in the largest frame; records are not that large.
@@ -502,7 +512,9 @@ func (op *PullOp) finish() {
 		return
 	}
 
-	if no := op.screen.Refusal; no != nil && r.Count() == 0 {
+	stuck := op.screen.Refusal != nil && r.Count() == 0 && r.NextOffset <= op.offset
+	needsLeader := stuck && op.screen.HasRetries() && svc.LeaderAnswers()
+	if no := op.screen.Refusal; stuck && !needsLeader {
 		op.resp = protocol.PullResponse{NextBeginOffset: op.offset}
 		op.end(no.Code, no.Remark)
 		op.Release()
@@ -512,8 +524,9 @@ func (op *PullOp) finish() {
 	code, next := pullCode(r, op.offset)
 	suggest := op.suggest()
 	beyond := code == protocol.ResponsePullOffsetMoved && !svc.Leads() && !svc.Conf().OffsetCheckInSlave
-	if beyond {
-		// This copy may lack messages that the leader has, so the group keeps its offset and goes to the leader.
+	if beyond = beyond || needsLeader; beyond {
+		// This copy may lack messages that the leader has, and stores no dead letter. So the group keeps its offset and goes
+		// to the leader.
 		code = protocol.ResponsePullNotFound
 		next = op.offset
 		suggest = op.Group.BrokerID
@@ -561,7 +574,7 @@ func (op *PullOp) finish() {
 		return
 	}
 	op.note(code, next)
-	op.end(code, r.Status.String())
+	op.end(code, op.screen.remark(r.Status))
 	op.Release()
 }
 
@@ -723,7 +736,7 @@ func (op *PullOp) beginFound(r *engine.ReadResult) []byte {
 	size := op.Gather(r)
 	op.note(code, r.NextOffset)
 	op.owner.meta.Quotas.Settle(&op.grant, quota.Amount{Messages: int64(r.Count()), Bytes: int64(r.Bytes)})
-	return protocol.AppendPullResponse(op.cs.Wire.Begin(), op.opaque, op.ser, code, r.Status.String(), &op.resp, size)
+	return protocol.AppendPullResponse(op.cs.Wire.Begin(), op.opaque, op.ser, code, op.screen.remark(r.Status), &op.resp, size)
 }
 
 // Release implements remoting.Payload: it releases the records and returns op to the pool.

@@ -28,7 +28,8 @@ type Service struct {
 	selectors   selectors
 	PullPool    sync.Pool
 	PullTrouble node.Trouble
-	stalls      run.Seldom // by group, see Screen
+	logged      run.Seldom // by group, see Screen
+	deadRetries deadRetries
 }
 
 // pullConn is the state of the pulls of one connection.
@@ -62,6 +63,7 @@ func (svc *Service) Routes(m *rpc.Mux) {
 
 // RoleChanged wakes the pulls that wait for a leader, if there is one.
 func (svc *Service) RoleChanged(replication.Status) {
+	svc.deadRetries.forget()
 	if svc.Leads() || svc.LeaderAnswers() {
 		svc.Holds.wakeBeyond()
 	}

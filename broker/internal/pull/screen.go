@@ -2,11 +2,13 @@ package pull
 
 import (
 	"fmt"
+	"slices"
 
 	"rmq/auth"
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/reject"
 	"rmq/engine"
+	"rmq/internal/withheld"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -16,41 +18,96 @@ func (p *PullParams) Screened() bool {
 	return p.Caller.Limited() && (names.IsOfGroup(p.Topic.TopicName) || auth.IsShared(p.Topic.TopicName))
 }
 
-// Screen keeps the messages of other topics from one read of a queue. The zero value is ready.
+// Screen keeps the messages of other topics from one read of a queue. The zero value is ready for a pull.
 //
-// A tool skips them, and so does a reader of the topics that all users share. A consumer of retries or dead letters stops
-// at the first one. Otherwise it would move its group past a message that another member, or this one after a grant, has
-// yet to consume.
+//	a topic that all users share           the read passes such a message
+//	a tool                                 passes it, and the response names it
+//	another member will consume it         the read stops, so that the group skips nothing
+//	a retry of the reader's group          the read stops until [Screen.GiveUp] has made it a dead letter
+//	a dead letter, or another's retry      the read passes it, and the broker logs that
 type Screen struct {
+	Pops    bool          // all members of the group read this queue
 	Refusal *reject.Error // why the read has stopped, if it has
 	offset  int64         // of the message at which it has stopped
+	why     string        // the right that the reader lacks for that
+
+	retries  []int64 // the positions of those to give up
+	withheld []int64 // the queue offsets that a tool has passed
 }
+
+// screenBatch bounds the retries that one read gives up, and the offsets in a response.
+const screenBatch = 32
 
 // Admits reports whether the reader of p gets a message. A read may be repeated.
 func (s *Screen) Admits(p *PullParams, m *message.Record) bool {
 	if !p.Screened() {
 		return true
 	}
-	if s.Refusal != nil && m.QueueOffset >= s.offset {
-		return false
+	svc := p.cs.svc
+	group := p.Group.GroupName
+	stopped := s.Refusal != nil && m.QueueOffset >= s.offset
+	no := svc.meta.CheckMessage(p.Caller, m, auth.Sub)
+	switch {
+	case no == nil:
+		return !stopped
+	case auth.IsShared(m.Topic):
+	case group == names.ToolsGroup:
+		s.withheld = addOnce(s.withheld, m.QueueOffset)
+	case p.Caller.CheckMessage(m.Topic, auth.Sub) != nil, s.leavesToMember(p, m):
+		s.stop(m, no)
+	case string(m.Topic) != message.RetryPrefix+group:
+		if !stopped && svc.logged.Due(group+"@"+p.Topic.TopicName) {
+			svc.Log.Warn("a consumer group skips messages for lack of a right: grant it, and reset the group's offset",
+				"group", group, "topic", p.Topic.TopicName, "queue", m.QueueID, "offset", m.QueueOffset, "why", no.Why)
+		}
+	case !svc.deadRetries.has(m.PhysicalOffset):
+		s.retries = addOnce(s.retries, m.PhysicalOffset)
+		s.stop(m, no)
 	}
-	no := p.cs.svc.meta.CheckMessage(p.Caller, m, auth.Sub)
-	if no != nil && p.Group.GroupName != names.ToolsGroup && !auth.IsShared(m.Topic) {
+	return false
+}
+
+func addOnce(batch []int64, n int64) []int64 {
+	if len(batch) == screenBatch || slices.Contains(batch, n) {
+		return batch
+	}
+	return append(batch, n)
+}
+
+// leavesToMember reports whether a member with the right to m can get it. A member that pulls has its queue to itself.
+func (s *Screen) leavesToMember(p *PullParams, m *message.Record) (yes bool) {
+	svc := p.cs.svc
+	for _, member := range svc.clients.Consumers.Members(p.Group.GroupName) {
+		if !s.Pops && member.User == p.user {
+			return false
+		}
+		yes = yes || svc.meta.CheckMessage(svc.clients.Caller(member), m, auth.Sub) == nil
+	}
+	return yes
+}
+
+func (s *Screen) stop(m *message.Record, no *auth.Refusal) {
+	if s.Refusal == nil || m.QueueOffset < s.offset {
 		s.offset = m.QueueOffset
+		s.why = no.Why
 		s.Refusal = reject.New(protocol.ResponseNoPermission, fmt.Sprintf(
 			"access denied: message %d of %s waits for a consumer with the right to its topic: %s", s.offset, m.Topic, no.Why))
 	}
-	return no == nil
 }
 
 // End makes the next read begin with the message at which this one has stopped.
-func (s *Screen) End(p *PullParams, r *engine.ReadResult) {
-	if s.Refusal == nil {
-		return
+func (s *Screen) End(r *engine.ReadResult) {
+	if s.Refusal != nil {
+		r.NextOffset = min(r.NextOffset, s.offset)
 	}
-	r.NextOffset = min(r.NextOffset, s.offset)
-	if svc := p.cs.svc; svc.stalls.Due(p.Group.GroupName) {
-		svc.Log.Warn("retries or dead letters wait for a right",
-			"group", p.Group.GroupName, "peer", p.cs.Peer, "why", s.Refusal.Remark)
-	}
+}
+
+// HasRetries reports whether the read has found retries to give up.
+func (s *Screen) HasRetries() bool {
+	return len(s.retries) > 0
+}
+
+// remark returns that of a response with this status.
+func (s *Screen) remark(status engine.ReadStatus) string {
+	return withheld.Append(status.String(), s.withheld)
 }

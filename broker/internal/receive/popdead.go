@@ -1,12 +1,9 @@
 package receive
 
 import (
-	"context"
 	"fmt"
 	"time"
 
-	"rmq/broker/internal/node"
-	"rmq/broker/internal/reject"
 	"rmq/broker/pop"
 	"rmq/internal/evidence"
 	"rmq/message"
@@ -102,26 +99,5 @@ func (s *PopState) Bury(q *pop.Queue, offset int64, times int32) error {
 	if err := message.ParseRecord(rec, &m); err != nil {
 		return err
 	}
-	topic, err := svc.meta.Topics.CreateDLQ(context.WithoutCancel(svc.Tasks.Context()), q.Group)
-	if err != nil {
-		return fmt.Errorf("the dead-letter topic could not be created: %w", err)
-	}
-
-	d := node.RetryDraft(&m)
-	d.Replace(message.PropDelay, "-1")
-	d.Topic = topic.TopicName
-	d.QueueID = 0
-	d.V2 = len(topic.TopicName) > message.MaxTopicBytesV1
-	d.ReconsumeTimes = times
-	d.StoreHost = svc.StoreHost
-
-	if len(d.Properties) > message.MaxPropertiesBytes {
-		// The message has no room for the properties that name its origin, and goes without them.
-		d.Properties = m.Properties
-	}
-	if no := svc.StoreInternal(&d); no != nil {
-		return reject.Errorf(no.Code, "%s", no.Remark)
-	}
-	svc.CountBack(q.Group, &d, true)
-	return nil
+	return svc.meta.StoreDeadLetter(q.Group, &m, times)
 }

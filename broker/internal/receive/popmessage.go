@@ -9,9 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"rmq/auth"
 	"rmq/broker/internal/longpoll"
-	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/pull"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
@@ -266,13 +264,11 @@ func (p *popCall) Run() {
 	for _, id := range p.ids {
 		count := p.count
 		rest := p.rest
-		p.screen = pull.Screen{}
-		if err := p.take(id); err != nil {
+		if err := p.takeScreened(id); err != nil {
 			failure = err
 			svc.pull.PullTrouble.Log(svc.Log, "pop",
 				"topic", p.h.Topic, "queue", id, "group", p.h.ConsumerGroup, "err", err)
 		}
-		p.denied = cmp.Or(p.denied, p.screen.Refusal)
 		// A read from the bucket may be short. Lower priorities must not fill the response then.
 		if short := p.count > count && p.rest > rest; p.filled() || p.ranked && short {
 			break
@@ -452,6 +448,19 @@ func (p *popCall) byPriority() bool {
 		rand.Int64N(100) < p.filter.Group.PriorityFactor()
 }
 
+// takeScreened is take past the retries to which the user has no right. They become dead letters outside the queue's lock.
+func (p *popCall) takeScreened(id int32) error {
+	before := p.count
+	p.screen = pull.Screen{Pops: true}
+	err := p.take(id)
+	for err == nil && p.count == before && p.wants == toTake && p.screen.HasRetries() && p.screen.GiveUp(&p.filter) {
+		p.screen = pull.Screen{Pops: true}
+		err = p.take(id)
+	}
+	p.denied = cmp.Or(p.denied, p.screen.Refusal)
+	return err
+}
+
 // take takes messages of one queue: redeliveries first, then new ones.
 func (p *popCall) take(id int32) error {
 	s := p.s
@@ -554,7 +563,13 @@ func (p *popCall) again(
 			continue
 		}
 		if p.withholds(rec) {
-			return records, true, nil
+			if p.screen.Refusal != nil {
+				return records, true, nil
+			}
+			if p.wants == toTake {
+				q.Drop(m.Offset)
+			}
+			continue
 		}
 		if len(records) > 0 && size+len(rec) > p.mostBytes() {
 			return records, true, nil
@@ -593,9 +608,7 @@ func (p *popCall) withholds(rec []byte) bool {
 	}
 	var m message.Record
 	_ = message.ParseRecord(rec, &m) // the store has checked it
-	no := metadata.Denied(p.s.svc.meta.CheckMessage(p.filter.Caller, &m, auth.Sub))
-	p.denied = cmp.Or(p.denied, no)
-	return no != nil
+	return !p.screen.Admits(&p.filter, &m)
 }
 
 // redelivery reads a message that is ready. It returns nil for one that this call leaves out: it has ended, or cannot
@@ -650,7 +663,7 @@ func (p *popCall) fresh(
 		query.Match = nil // the user's tags must not move the group past the messages of others
 	}
 	err := p.s.svc.Read(r, &query)
-	p.screen.End(&p.filter, r)
+	p.screen.End(r)
 	// The records that were read before an error are still delivered.
 	if err != nil && r.Count() == 0 {
 		return records, err

@@ -17,6 +17,8 @@ func withTraffic(t *testing.T) func(flags string) (string, error) {
 	for name, text := range map[string]string{
 		"t.csv":     traffic.Header + "\n0,3,0,0,0\n5,20,1,2,1\n9,2000000,0,1,0\n",
 		"sheet.csv": "\ufeff" + traffic.Header + "\r\n\"0\",3,0,0,0\r\n5,20,1,2,1\r\n9,2000000,0,1,0",
+		"export.csv": "timestamp,bytes,topic,partition,client_id\n2026-11-27T18:00:00.009Z,2000000,orders,1,web\n" +
+			"2026-11-27T18:00:00Z,3,orders,0,web\n2026-11-27T18:00:00.005Z,20,mails,2,cron\n",
 		"other.csv": traffic.Header + "\n0,3,0,0,0\n6,20,1,2,1\n9,2000000,0,1,0\n",
 		"day.csv":   traffic.Header + "\n0,50,0,0,0\n86400000,50,0,0,0\n",
 		"bad.csv":   traffic.Header + "\n0,50,0,0,0\n1,x,0,0,0\n",
@@ -77,8 +79,10 @@ func TestTraceDecidesTheRun(t *testing.T) {
 	require.Contains(t, string(html), "Latency over time")
 	require.Contains(t, string(html), "--replay=t.csv --speed=1")
 
-	out, _ = run("--replay=sheet.csv --resume")
-	require.Contains(t, out, "3 messages written and read back")
+	for _, same := range []string{"sheet.csv", "export.csv"} {
+		out, _ = run("--resume --replay=" + same)
+		require.Contains(t, out, "3 messages written and read back", same)
+	}
 	_, err = run("--replay=other.csv --resume")
 	require.ErrorContains(t, err, "another trace")
 }

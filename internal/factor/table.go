@@ -232,7 +232,7 @@ var Table = []*Factor{
 		Needs: ownServers, Local: true, BesideLoad: true,
 	},
 	{
-		Name: Replay, Group: Producers, Help: "`files` of rmqbench trace to send, each message at its time",
+		Name: Replay, Group: Producers, Help: "`files` of rmqbench trace or CSV exports to send, each message at its time",
 		parse: parseTrace, split: splitFiles, label: words("trace %s"), apply: applyTrace, Shape: traceShape, Local: true,
 		Replaces: strings.Fields(`workload load rate duration warmup size topics queues producers window arrival keys
 			payload batch backlog neighbour topic-kind every-topic workers`),

@@ -14,7 +14,7 @@ import (
 
 // Trace is a file of recorded traffic that has been checked.
 type Trace struct {
-	traffic.Summary
+	*traffic.File
 	Path string
 	file os.FileInfo // when it was checked
 }
@@ -38,16 +38,16 @@ func FindTrace(name string) (*Trace, error) {
 
 	file, err := os.Stat(name)
 	if err != nil {
-		return nil, fmt.Errorf("%w: name a file that rmqbench trace has written", errors.Unwrap(err))
+		return nil, fmt.Errorf("%w: name a CSV export, or a file that rmqbench trace has written", errors.Unwrap(err))
 	}
 	if !file.Mode().IsRegular() {
 		return nil, errors.New("it is not a regular file: write one with rmqbench trace STORE --out FILE")
 	}
-	sum, err := traffic.Scan(name)
+	checked, err := traffic.Scan(name)
 	if err != nil {
 		return nil, err
 	}
-	t := &Trace{Summary: sum, Path: name, file: file}
+	t := &Trace{File: checked, Path: name, file: file}
 	scanned.traces = append(scanned.traces, t)
 	return t, nil
 }
@@ -108,7 +108,7 @@ func (r *replay) rewind() (err error) {
 	if err := r.trace.unchanged(); err != nil {
 		return err
 	}
-	r.rows, err = traffic.Open(r.trace.Path)
+	r.rows, err = r.trace.Open()
 	if err == nil {
 		r.left = r.trace.Messages
 	}

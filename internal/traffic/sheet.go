@@ -1,103 +1,163 @@
 package traffic
 
 import (
+	"bufio"
 	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
 	"strings"
 	"unicode"
-	"unicode/utf8"
+
+	utf "golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
-// Rows are read inside the load generator, where a message must cost no allocation. encoding/csv makes one for each.
+const (
+	separators   = ",;\t|"
+	maxLineBytes = 64 << 10
+)
 
-const separators = ",;\t|"
-
-// scanLines is a [bufio.SplitFunc] for lines that end with LF, CRLF or CR.
-func scanLines(data []byte, atEOF bool) (advance int, line []byte, err error) {
-	end := bytes.IndexAny(data, "\r\n")
-	switch {
-	case end < 0 && atEOF && len(data) > 0:
-		return len(data), data, nil
-	case end < 0, end == len(data)-1 && !atEOF: // the LF of a CRLF may follow
-		return 0, nil, nil
-	case bytes.HasPrefix(data[end:], []byte("\r\n")):
-		return end + 2, data[:end], nil
-	}
-	return end + 1, data[:end], nil
+// sheet reads the records of a CSV file. The load generator uses it, where a message must cost no allocation.
+// encoding/csv makes one for each.
+type sheet struct {
+	file      *os.File
+	records   *bufio.Scanner
+	separator byte // 0 up to the header: each line is a record
+	line      int  // where the current record begins
+	breaks    int  // the line breaks within it
 }
 
-// split appends the fields of a line, without their quotes and blanks. It leaves out empty ones at the end.
-func split(fields [][]byte, line []byte, separator byte) [][]byte {
+func openSheet(path string) (*sheet, error) {
+	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+		return nil, fmt.Errorf("%s is not a regular file: name a CSV file", path)
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	s := &sheet{file: f, records: bufio.NewScanner(transform.NewReader(f, utf.BOMOverride(transform.Nop)))}
+	s.records.Buffer(nil, maxLineBytes)
+	s.records.Split(s.scanRecord)
+	return s, nil
+}
+
+func (s *sheet) close() {
+	_ = s.file.Close() // it was only read
+}
+
+// next returns a record that is valid until the next call, or io.EOF.
+func (s *sheet) next() ([]byte, error) {
+	s.line += 1 + s.breaks
+	if s.records.Scan() {
+		s.breaks = bytes.Count(s.records.Bytes(), []byte("\n"))
+		return s.records.Bytes(), nil
+	}
+	switch err := s.records.Err(); {
+	case errors.Is(err, bufio.ErrTooLong):
+		return nil, badLine(s.line, "it is longer than %d bytes: remove it, or export fewer columns", maxLineBytes)
+	case err != nil:
+		return nil, err
+	}
+	return nil, io.EOF
+}
+
+// scanRecord is a [bufio.SplitFunc] for records that end with LF, CRLF or CR outside a quoted field.
+func (s *sheet) scanRecord(data []byte, atEOF bool) (advance int, record []byte, err error) {
+	for i := 0; i < len(data); i++ {
+		switch c := data[i]; {
+		case c == '"' && s.separator != 0 && (i == 0 || data[i-1] == s.separator):
+			end := closingQuote(data, i)
+			if end >= len(data)-1 && !atEOF && len(data) < maxLineBytes {
+				return 0, nil, nil
+			}
+			// A stray quote must not swallow the rows up to the next one.
+			if end == len(data)-1 || end < len(data) && strings.IndexByte(separators+"\r\n", data[end+1]) >= 0 {
+				i = end
+			}
+		case c != '\r' && c != '\n':
+		case i == len(data)-1 && !atEOF: // the LF of a CRLF may follow
+			return 0, nil, nil
+		case bytes.HasPrefix(data[i:], []byte("\r\n")):
+			return i + 2, data[:i], nil
+		default:
+			return i + 1, data[:i], nil
+		}
+	}
+	if atEOF && len(data) > 0 {
+		return len(data), data, nil
+	}
+	return 0, nil, nil
+}
+
+// closingQuote returns the index of the first quote after the opening one that is not doubled, or len(data).
+func closingQuote(data []byte, opening int) int {
+	for i := opening + 1; i < len(data); i++ {
+		if data[i] != '"' {
+			continue
+		}
+		if i+1 == len(data) || data[i+1] != '"' {
+			return i
+		}
+		i++
+	}
+	return len(data)
+}
+
+// split appends the fields of a record, without their quotes and blanks.
+func split(fields [][]byte, record []byte, separator byte) [][]byte {
 	start := 0
 	quoted := false
-	for i, c := range line {
+	for i, c := range record {
 		switch {
 		case c == '"':
 			quoted = !quoted
 		case c == separator && !quoted:
-			fields = append(fields, unquote(line[start:i]))
+			fields = append(fields, unquote(record[start:i]))
 			start = i + 1
 		}
 	}
-	fields = append(fields, unquote(line[start:]))
-	for len(fields) > 0 && len(fields[len(fields)-1]) == 0 {
-		fields = fields[:len(fields)-1]
-	}
-	return fields
+	return append(fields, unquote(record[start:]))
 }
 
 func unquote(field []byte) []byte {
+	if len(field) > 0 && isDigit(field[0]) && isDigit(field[len(field)-1]) {
+		return field
+	}
 	return bytes.TrimFunc(field, func(c rune) bool { return c == '"' || unicode.IsSpace(c) })
 }
 
-// columnName turns a title such as "Time (ms)" into time_ms.
-func columnName(title []byte) string {
-	words := strings.FieldsFunc(strings.ToLower(string(title)), func(c rune) bool { return strings.ContainsRune(" _-()", c) })
-	return strings.Join(words, "_")
+// usedWidth counts the fields up to the last that is not empty.
+func usedWidth(fields [][]byte) int {
+	n := len(fields)
+	for n > 0 && len(fields[n-1]) == 0 {
+		n--
+	}
+	return n
 }
 
-// wholeNumber parses 1024, also as 1024.00 or with a mark between thousands. It rejects 1.02E+03, which has lost digits.
-func wholeNumber(field []byte, separator byte) (n int64, ok bool) {
-	const maxDigits = 18 // more could overflow
-	field = withoutZeroDecimals(field)
-	if len(field) == 0 {
-		return 0, false
-	}
-	digits := 0
-	inGroup := 0
-	for len(field) > 0 {
-		c, size := utf8.DecodeRune(field)
-		field = field[size:]
-		switch {
-		case '0' <= c && c <= '9' && digits < maxDigits:
-			n = 10*n + int64(c-'0')
-			digits++
-			inGroup++
-		case marksThousands(c, separator) && n > 0 && (inGroup == 3 || digits < 3 && inGroup == digits):
-			inGroup = 0
-		default:
-			return 0, false
-		}
-	}
-	return n, inGroup == digits || inGroup == 3
+// lineError is a fault in the text of a file.
+type lineError struct {
+	line int
+	text string
 }
 
-// withoutZeroDecimals drops the end of 12.0 or 12,00. Three zeros stay, because they may be thousands.
-func withoutZeroDecimals(field []byte) []byte {
-	rest := bytes.TrimRight(field, "0")
-	zeros := len(field) - len(rest)
-	if zeros > 0 && zeros != 3 && (bytes.HasSuffix(rest, []byte(".")) || bytes.HasSuffix(rest, []byte(","))) {
-		return rest[:len(rest)-1]
-	}
-	return field
+func (e *lineError) Error() string { return fmt.Sprintf("line %d: %s", e.line, e.text) }
+
+func badLine(line int, format string, args ...any) error {
+	return &lineError{line, fmt.Sprintf(format, args...)}
 }
 
-// marksThousands relies on the separator: a spreadsheet takes the semicolon where the comma is the decimal mark.
-func marksThousands(c rune, separator byte) bool {
-	switch c {
-	case ',':
-		return separator == ','
-	case '.':
-		return separator == ';'
+func isBadLine(err error) bool {
+	var bad *lineError
+	return errors.As(err, &bad)
+}
+
+// inFile adds the path to an error that has only a line.
+func inFile(path string, err error) error {
+	if err != nil && isBadLine(err) {
+		return fmt.Errorf("%s, %w", path, err)
 	}
-	return c == '\'' || c == '’' || unicode.IsSpace(c)
+	return err
 }

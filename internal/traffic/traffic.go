@@ -1,17 +1,18 @@
 // Package traffic reads and writes traces: CSV files with a row for each message that a producer has sent.
-// Memory grows with the topics and producers of a trace, not with its messages. See docs/reference/format/trace.md.
+// Memory grows with the topics and producers of a trace, and with its messages only if they are not in order.
+// See docs/reference/format/trace.md.
 //
-// Files: traffic has the row, its writer and the summary of a file; reader checks rows; sheet splits lines and
-// parses numbers as spreadsheets save them.
+// [Scan] reads a file twice: a survey decides what its values mean, and a second pass sorts and sums them up.
+//
+// Files:
+//   - traffic has the message and its writer; scan checks and sorts a file; reader returns its messages.
+//   - sheet splits records; header finds the columns; table picks their text; row converts it, with number and date.
+//   - survey collects evidence on each column, from which locale and unit decide.
 package traffic
 
 import (
 	"bufio"
-	"errors"
-	"fmt"
-	"hash/crc64"
 	"io"
-	"math"
 	"strconv"
 	"time"
 )
@@ -54,50 +55,3 @@ func (w *Writer) Write(m Message) error {
 
 // Flush writes the buffered rows.
 func (w *Writer) Flush() error { return w.w.Flush() }
-
-// Summary describes a whole trace.
-type Summary struct {
-	Messages  int64
-	Bytes     int64         // of all bodies
-	Span      time.Duration // from the first message to the last
-	Topics    int
-	Queues    int // the highest id of any topic, plus one
-	Producers int
-	MinSize   int
-	MaxSize   int
-	Sum       uint64 // a checksum of the messages, however the file spells them
-}
-
-// Scan reads and checks a whole trace. One without messages is an error.
-func Scan(path string) (Summary, error) {
-	r, err := Open(path)
-	if err != nil {
-		return Summary{}, err
-	}
-	defer r.Close()
-
-	s := Summary{MinSize: math.MaxInt}
-	table := crc64.MakeTable(crc64.ECMA)
-	var row []byte
-	for {
-		m, err := r.Next()
-		switch {
-		case errors.Is(err, io.EOF) && s.Messages == 0:
-			return Summary{}, fmt.Errorf("%s has no messages: make a trace with rmqbench trace", path)
-		case errors.Is(err, io.EOF):
-			return s, nil
-		case err != nil:
-			return Summary{}, err
-		}
-		s.Messages++
-		s.Bytes += int64(m.SizeBytes)
-		s.Span = m.At
-		s.Topics = max(s.Topics, m.Topic+1)
-		s.Queues = max(s.Queues, m.Queue+1)
-		s.Producers = max(s.Producers, m.Producer+1)
-		s.MinSize = min(s.MinSize, m.SizeBytes)
-		s.MaxSize = max(s.MaxSize, m.SizeBytes)
-		row = m.appendRow(row[:0])
-		s.Sum = crc64.Update(s.Sum, table, row)
-	}
-}

@@ -21,12 +21,20 @@ func file(t testing.TB, text string) string {
 	return path
 }
 
+func open(t *testing.T, text string) *Reader {
+	t.Helper()
+	f, err := Scan(file(t, text))
+	require.NoError(t, err)
+	r, err := f.Open()
+	require.NoError(t, err)
+	t.Cleanup(r.Close)
+	return r
+}
+
 // rewritten returns the messages of a trace as the writer spells them, up to the first error.
 func rewritten(t *testing.T, text string) string {
 	t.Helper()
-	r, err := Open(file(t, text))
-	require.NoError(t, err)
-	defer r.Close()
+	r := open(t, text)
 	var out bytes.Buffer
 	w := NewWriter(&out)
 	for m, err := r.Next(); err == nil; m, err = r.Next() {
@@ -43,7 +51,7 @@ func TestSavedBySpreadsheets(t *testing.T) {
 	require.Equal(t, Summary{
 		Messages: 3, Bytes: 1_001_031, Span: 1500 * time.Millisecond,
 		Topics: 2, Queues: 4, Producers: 2, MinSize: 7, MaxSize: 1_000_000, Sum: want.Sum,
-	}, want)
+	}, want.Summary)
 	utf16, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(strings.ReplaceAll(sample, ",", "\t"))
 	require.NoError(t, err)
 
@@ -61,7 +69,7 @@ func TestSavedBySpreadsheets(t *testing.T) {
 	} {
 		got, err := Scan(file(t, text))
 		require.NoError(t, err, name)
-		require.Equal(t, want, got, name)
+		require.Equal(t, want.Summary, got.Summary, name)
 		require.Equal(t, sample, rewritten(t, text), name)
 	}
 
@@ -73,7 +81,6 @@ func TestSavedBySpreadsheets(t *testing.T) {
 // A row that could be misread is rejected with its line.
 func TestBadLines(t *testing.T) {
 	for row, want := range map[string]string{
-		"1499,1,0,0,0":                    "time_ms falls from 1500 to 1499",
 		"1.5E+06,1,0,0,0":                 `time_ms is "1.5E+06"`,
 		"2000,1.000,0,0,0":                `size_bytes is "1.000"`,
 		`2000,"1,5",0,0,0`:                `size_bytes is "1,5"`,
@@ -82,20 +89,21 @@ func TestBadLines(t *testing.T) {
 		"2000,-1,0,0,0":                   `size_bytes is "-1"`,
 		"2000,18446744073709551617,0,0,0": "size_bytes is",
 		"2000,1,024,0,0,0":                "it has 6 fields",
-		"2000,1,Orders,0,0":               `topic is "Orders"`,
+		`2000,100.125,0,0,0`:              `size_bytes is "100.125"`,
 		"2000,1,0,65536,0":                `queue is "65536"`,
-		"2000,1,0,0":                      `producer is ""`,
+		"2000,1,0,0":                      "it has 4 fields",
 		strings.Repeat("1", 1<<17):        "it is longer",
 	} {
 		_, err := Scan(file(t, strings.ReplaceAll(sample, "\n", "\r\n")+row+"\n"))
 		require.ErrorContains(t, err, "line 5: "+want)
 	}
 	for text, want := range map[string]string{
-		"":                  "is not a trace",
-		"0,1,0,0,0\n":       "is not a trace",
-		Header:              "has no messages",
-		Header + ",topic\n": "line 1: the header needs the column topic",
-		"time_ms,topic\n":   "line 1: the header needs the column size_bytes",
+		"":                            "is not a trace",
+		"0,1,0,0,0\n":                 "is not a trace",
+		Header:                        "has no messages",
+		Header + ",topic\n":           "line 1: the header needs the column topic",
+		"born_time,store_time,size\n": `has "born_time" and "store_time"`,
+		"time_ms,size_kb\n":           "line 1: the header needs the column size_bytes",
 	} {
 		_, err := Scan(file(t, text))
 		require.ErrorContains(t, err, want)
@@ -104,17 +112,31 @@ func TestBadLines(t *testing.T) {
 
 // The load generator reads rows, so they must cost no allocation.
 func TestNextAllocatesNothing(t *testing.T) {
-	r, err := Open(file(t, Header+strings.Repeat("\n1000,1024,500,1,700", 2000)))
-	require.NoError(t, err)
-	defer r.Close()
-	require.Zero(t, testing.AllocsPerRun(1000, func() { _, err = r.Next() }))
-	require.NoError(t, err)
+	for _, rows := range []string{
+		"\n1000,1024,500,1,700",
+		"\n2026-11-27T18:00:00.25+05:30,\"1,024.0\",orders,NULL,10.0.0.1:4711",
+		"\n2,1,a,0,p\n1,1,b,0,q",
+	} {
+		r := open(t, Header+strings.Repeat(rows, 2000))
+		var err error
+		require.Zero(t, testing.AllocsPerRun(1000, func() { _, err = r.Next() }), rows)
+		require.NoError(t, err)
+	}
 }
 
 // Any file is rejected in one line, or is the same trace once it has been written again.
 func FuzzTrace(f *testing.F) {
 	f.Add(sample)
 	f.Add("time_ms;size_bytes;topic;queue;producer\r\"1.000\";2,0;3;4;5")
+	for _, text := range exports {
+		f.Add(text)
+	}
+	for column := range spans {
+		f.Add(withTimes(column))
+	}
+	for column := range doubts {
+		f.Add(withTimes(column))
+	}
 	f.Fuzz(func(t *testing.T, text string) {
 		want, err := Scan(file(t, text))
 		if err != nil {
@@ -123,6 +145,7 @@ func FuzzTrace(f *testing.F) {
 		}
 		got, err := Scan(file(t, rewritten(t, text)))
 		require.NoError(t, err)
-		require.Equal(t, want, got)
+		require.Nil(t, got.sorted, "the messages were not in order")
+		require.Equal(t, want.Summary, got.Summary)
 	})
 }

@@ -70,7 +70,9 @@ func traceStore(t *testing.T, store string) tracedStore {
 	t.Helper()
 	s := tracedStore{file: filepath.Join(t.TempDir(), "trace.csv")}
 	runBench(t, "trace", store, "--out", s.file)
-	r, err := traffic.Open(s.file)
+	f, err := traffic.Scan(s.file)
+	require.NoError(t, err)
+	r, err := f.Open()
 	require.NoError(t, err)
 	defer r.Close()
 	for {

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -177,20 +178,20 @@ func resendChosen(ctx context.Context, v *visit) (*text, error) {
 // resendAll sends the letters that were given up between two times, or all of them.
 func resendAll(ctx context.Context, v *visit) (*text, error) {
 	r := newResending(v)
-	err := eachLetter(ctx, v, func(letters []*client.MessageExt) error {
+	hidden, err := eachLetter(ctx, v, func(letters []*client.MessageExt) error {
 		return overview.Each(ctx, len(letters), func(ctx context.Context, i int) error {
 			return r.send(ctx, letters[i])
 		})
 	})
-	return r.result(err)
+	return r.result(cmp.Or(err, hidden))
 }
 
 // eachLetter calls f with batches of the dead letters that the form selects: those of a group, between two times if the
-// form has them. It leaves out letters that arrive while it runs.
-func eachLetter(ctx context.Context, v *visit, f func([]*client.MessageExt) error) error {
+// form has them. It leaves out letters that arrive while it runs. hidden is as for read.
+func eachLetter(ctx context.Context, v *visit, f func([]*client.MessageExt) error) (hidden, err error) {
 	from, until, err := v.between()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if until.IsZero() {
 		until = time.Now()
@@ -199,26 +200,27 @@ func eachLetter(ctx context.Context, v *visit, f func([]*client.MessageExt) erro
 	topic := message.DLQPrefix + v.form.Get("group")
 	queues, err := v.Queues(ctx, topic)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	slices.SortFunc(queues, client.MessageQueue.Compare)
-	for _, q := range queues {
+	inQueue := make([]error, len(queues))
+	for i, q := range queues {
 		first, end, err := stretch(ctx, v.Client(), q, from, until)
 		if err == nil {
-			err = read(ctx, v.Client(), q, first, end, f)
+			inQueue[i], err = read(ctx, v.Client(), q, first, end, f)
 		}
 		if err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return nil
+	return cmp.Or(inQueue...), nil
 }
 
-// exportDead writes a line of JSON for each dead letter of a group.
+// exportDead writes a line of JSON for each dead letter of a group that the user may read.
 func exportDead(ctx context.Context, v *visit, w io.Writer) error {
 	out := json.NewEncoder(w)
 	out.SetEscapeHTML(false)
-	return eachLetter(ctx, v, func(letters []*client.MessageExt) error {
+	_, err := eachLetter(ctx, v, func(letters []*client.MessageExt) error {
 		for _, m := range letters {
 			if err := out.Encode(newDeadLine(m)); err != nil {
 				return err
@@ -226,6 +228,7 @@ func exportDead(ctx context.Context, v *visit, w io.Writer) error {
 		}
 		return nil
 	})
+	return err
 }
 
 // deadLine is a dead letter in a download.

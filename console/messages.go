@@ -16,6 +16,7 @@ import (
 	"rmq/auth"
 	"rmq/client"
 	"rmq/internal/overview"
+	"rmq/internal/withheld"
 	"rmq/message"
 )
 
@@ -265,7 +266,7 @@ func browse(
 				}
 				return nil
 			}
-			err = read(ctx, a.Client(), queues[i], first, end, collect)
+			_, err = read(ctx, a.Client(), queues[i], first, end, collect)
 			if err != nil {
 				return err
 			}
@@ -313,25 +314,26 @@ func stretch(
 	return first, end, err
 }
 
-// read calls f with the messages of a stretch, at most maxRows at once.
+// read calls f with the messages of a stretch, at most maxRows at once. hidden describes those that the user may not read.
 func read(
 	ctx context.Context,
 	c *client.Client,
 	q client.MessageQueue,
 	first, end int64,
 	f func([]*client.MessageExt) error,
-) error {
+) (hidden, err error) {
 	for first < end {
 		batch := int(min(end-first, maxRows))
 		res, err := c.Pull(ctx, q, first, batch, client.Expression{}, 0)
 		if err != nil {
-			return err
+			return nil, err
 		}
+		hidden = cmp.Or(hidden, withheld.Before(end, q.Topic, res.Withheld))
 		msgs := slices.DeleteFunc(res.Messages, func(m *client.MessageExt) bool {
 			return m.QueueOffset >= end
 		})
 		if err := f(msgs); err != nil {
-			return err
+			return nil, err
 		}
 
 		// Without progress the loop would never end.
@@ -340,7 +342,7 @@ func read(
 		}
 		first = res.Next
 	}
-	return nil
+	return hidden, nil
 }
 
 type messageView struct {

@@ -57,7 +57,7 @@ func createUser(f *flags) action {
 		if err := checkUserChanges(ctx, t, to, *attributes); err != nil {
 			return nil, err
 		}
-		return perUserTable(ctx, t, to, to.all, "create user to %s success.", func(addr string) error {
+		return perBroker(ctx, t, to.all, "create user to %s success.", func(addr string) error {
 			user := &protocol.UserInfo{Password: *password, UserType: *kind, Attributes: *attributes}
 			header := &protocol.UserHeader{Username: *name}
 			return t.ask(ctx, addr, protocol.RequestAuthCreateUser, header, user, nil)
@@ -85,7 +85,7 @@ func updateUser(f *flags) action {
 		if err := checkUserChanges(ctx, t, to, *attributes); err != nil {
 			return nil, err
 		}
-		return perUserTable(ctx, t, to, to.all, "update user to %s success.", func(addr string) error {
+		return perBroker(ctx, t, to.all, "update user to %s success.", func(addr string) error {
 			header := &protocol.UserHeader{Username: *name}
 			return t.ask(ctx, addr, protocol.RequestAuthUpdateUser, header, &u, nil)
 		})
@@ -100,7 +100,7 @@ func deleteUser(f *flags) action {
 		if err == nil && u.Username == "" {
 			t.note("there was no user %s", *name)
 		}
-		return perUserTable(ctx, t, to, to.all, "delete user to %s success.", func(addr string) error {
+		return perBroker(ctx, t, to.all, "delete user to %s success.", func(addr string) error {
 			header := &protocol.UserHeader{Username: *name}
 			return t.ask(ctx, addr, protocol.RequestAuthDeleteUser, header, nil, nil)
 		})
@@ -241,7 +241,7 @@ func putACL(f *flags, code protocol.RequestCode, what string) action {
 			}
 		}
 
-		return perUserTable(ctx, t, to, to.all, what+" acl to %s success.", func(addr string) error {
+		return perBroker(ctx, t, to.all, what+" acl to %s success.", func(addr string) error {
 			if code == protocol.RequestAuthUpdateACL && !f.Changed("source-ip") {
 				if err := keepSources(ctx, t, addr, *subject, p.Entries); err != nil {
 					return err

@@ -148,9 +148,11 @@ func apply(f *flags) action {
 			return nil, err
 		}
 
-		// Not an error: a chart that has removed a broker applies its file too. The list of brokers makes it one.
-		if err := absentMasters(ctx, t, &target{cluster: *cluster}); err != nil && len(d.Users) > 0 {
-			t.note("%v", err)
+		// A list of brokers says which exist: a chart that has removed one applies its file too.
+		if absent := absentMasters(ctx, t, *cluster); len(d.Brokers) == 0 {
+			t.leaveOut(absent)
+		} else if absent != nil {
+			t.note("%v", absent)
 		}
 
 		result := &done{}

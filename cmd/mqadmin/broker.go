@@ -71,7 +71,7 @@ func (l valueList) text(p *page) {
 func brokerStatus(f *flags) action {
 	to := f.needTarget("query")
 	return func(ctx context.Context, t *tool) (any, error) {
-		return eachOf(ctx, t, to.all, func(addr string) (values, error) {
+		return eachOf(ctx, t, to.running, func(addr string) (values, error) {
 			info, err := t.admin.RuntimeInfo(ctx, addr)
 			return values{
 				Broker: addr,
@@ -85,7 +85,7 @@ func brokerStatus(f *flags) action {
 func getTimerMetrics(f *flags) action {
 	to := f.needTarget("query")
 	return func(ctx context.Context, t *tool) (any, error) {
-		return eachOf(ctx, t, to.all, func(addr string) (values, error) {
+		return eachOf(ctx, t, to.running, func(addr string) (values, error) {
 			resp, err := t.admin.Invoke(ctx, addr, protocol.RequestGetTimerMetrics, nil, nil)
 			if err != nil {
 				return values{}, err
@@ -171,7 +171,7 @@ func getBrokerConfig(f *flags) action {
 			}
 		}
 
-		return eachOf(ctx, t, to.all, func(addr string) (values, error) {
+		return eachOf(ctx, t, to.running, func(addr string) (values, error) {
 			cfg, err := t.admin.BrokerConfig(ctx, addr)
 			head := addr
 			switch master := masterOf[addr]; {

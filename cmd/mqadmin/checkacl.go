@@ -43,7 +43,7 @@ func checkACL(f *flags) action {
 
 		rows := []verdictRow{}
 		denied := 0
-		_, err := perUserTable(ctx, t, to, to.all, "%s", func(addr string) error {
+		_, err := perBroker(ctx, t, to.all, "%s", func(addr string) error {
 			for _, q := range questions {
 				row, err := askVerdict(ctx, t, addr, q)
 				if err != nil {

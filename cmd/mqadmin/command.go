@@ -65,6 +65,12 @@ type tool struct {
 	stderr io.Writer // for notes
 
 	options client.Options // of admin
+	// leftOut is the first part of its work that the command could not do. It does the rest, and then fails.
+	leftOut error
+}
+
+func (t *tool) leaveOut(why error) {
+	t.leftOut = cmp.Or(t.leftOut, why)
 }
 
 func (t *tool) client() *client.Client {
@@ -129,7 +135,7 @@ func newClusterCmd(c command, group string, stdout, stderr io.Writer) *cobra.Com
 			if !isNil(res) {
 				err = errors.Join(show(stdout, res, asJSON), err)
 			}
-			return err
+			return errors.Join(err, t.leftOut)
 		})
 	}
 	return cmd
@@ -317,18 +323,26 @@ func (v *address) Set(text string) error {
 type target struct {
 	addr    string // one broker, or
 	cluster string // all brokers of a cluster
+	checked bool   // by expectMasters
 }
 
 // brokerLister returns the addresses of the brokers that a command works on, as [target.masters] does.
 type brokerLister func(context.Context, *tool) ([]string, error)
 
-// masters returns the addresses of the selected masters.
+// masters returns the addresses of the selected masters. The command fails in the end if a broker has none.
 func (x *target) masters(ctx context.Context, t *tool) ([]string, error) {
+	t.expectMasters(ctx, x)
 	return x.addrs(ctx, t.admin.Masters)
 }
 
-// all returns the addresses of the selected masters and slaves.
+// all is masters with the slaves.
 func (x *target) all(ctx context.Context, t *tool) ([]string, error) {
+	t.expectMasters(ctx, x)
+	return x.running(ctx, t)
+}
+
+// running is all for a command that shows the state of processes, which a stopped broker does not have.
+func (x *target) running(ctx context.Context, t *tool) ([]string, error) {
 	return x.addrs(ctx, t.admin.Brokers)
 }
 

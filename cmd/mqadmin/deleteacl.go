@@ -28,7 +28,7 @@ func deleteACL(f *flags) action {
 		if u.UserType == protocol.UserSuper {
 			return nil, fmt.Errorf("nothing is changed: the super user %s needs no policy: run mqadmin updateUser -t Normal first", u.Username)
 		}
-		return perUserTable(ctx, t, to, to.all, "delete acl to %s success.", func(addr string) error {
+		return perBroker(ctx, t, to.all, "delete acl to %s success.", func(addr string) error {
 			for _, header := range deletions {
 				if err := t.ask(ctx, addr, protocol.RequestAuthDeleteACL, &header, nil, nil); err != nil {
 					return err

@@ -84,6 +84,7 @@ func exportConfigs(f *flags) action {
 			return nil, err
 		}
 
+		t.leaveOut(absentMasters(ctx, t, *cluster))
 		scale := clusterScale{NameServers: len(t.admin.NameServers())}
 		configs := map[string]map[string]string{}
 		for _, b := range brokers {

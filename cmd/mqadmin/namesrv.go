@@ -14,7 +14,7 @@ func namesrvCommands() []command {
 		{"updateNamesrvConfig", "Change a key of the configuration of the name servers", updateNamesrvConfig},
 		{"updateKvConfig", "Store a key-value pair on the name servers", updateKvConfig},
 		{"deleteKvConfig", "Delete a key-value pair from the name servers", deleteKvConfig},
-		{"wipeWritePerm", "Remove the write permission of a broker from the routes, until it restarts", wipeWritePerm},
+		{"wipeWritePerm", "Remove the write permission of a broker until it restarts", wipeWritePerm},
 		{"addWritePerm", "Restore the write permission of a broker in the routes", addWritePerm},
 	}
 }

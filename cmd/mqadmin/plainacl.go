@@ -125,7 +125,7 @@ func importACL(f *flags) action {
 			left = append(left, no...)
 		}
 
-		res, err := perUserTable(ctx, t, to, to.masters, "%s", func(addr string) error {
+		res, err := perBroker(ctx, t, to.masters, "%s", func(addr string) error {
 			if err := checkExisting(ctx, t, addr, users); err != nil {
 				return err
 			}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"rmq/client"
+	"rmq/internal/withheld"
 )
 
 func readCommands() []command {
@@ -79,6 +80,7 @@ func read(
 			return from, status, err
 		}
 		status = res.Status
+		t.leaveOut(withheld.Before(to, q.Topic, res.Withheld))
 
 		for _, m := range res.Messages {
 			// With a filter, a pull skips messages and can return some beyond the range.

@@ -21,39 +21,100 @@ var usedActions = map[ResourceType]Actions{
 // possibleName matches the names of topics and groups. Apache's broker puts a plus into some retry topics.
 var possibleName = regexp.MustCompile(`^[%|+\w-]{0,255}$`)
 
-// checkMatches returns an error if no request can match e.
-func (e *entry) checkMatches(kind int) error {
-	r := e.resource
-	retries := string(retryPrefix)
-	switch used := usedActions[r.Type]; {
+// Intended returns the resources that were probably meant by one that no request has, and nil for any other.
+func (r Resource) Intended() (all []Resource) {
+	group, isRetry := strings.CutPrefix(r.Name, string(retryPrefix))
+	switch {
+	case r.Type == NamespaceResource && r.Pattern == Literal:
+		return []Resource{{TopicResource, r.Name + "%", Prefixed}, {GroupResource, r.Name + "%", Prefixed}}
 	case r.Type == NamespaceResource:
-		prefix := r.Name
-		if r.Pattern == Literal {
-			prefix += "%"
-		}
-		return fmt.Errorf("a namespace is only a prefix of names: use Topic:%s*,Group:%s*", prefix, prefix)
-	case e.actions&used == 0 && e.decision == Deny && kind == custom:
-		// Scripts commonly allow Pub on a producer group, and accounts of 4.9 convert to such defaults. Neither is a guard.
-		return fmt.Errorf("no request needs %s on it: use %s", e.actions, used)
+		return []Resource{{TopicResource, r.Name, r.Pattern}, {GroupResource, r.Name, r.Pattern}}
 	case r.Type == ClusterResource:
 	case !possibleName.MatchString(r.Name):
-		return errors.New("use up to 255 letters, digits and % | - _ for the name")
-	case strings.HasPrefix(r.Name, retries):
-		group := Resource{GroupResource, r.Name[len(retries):], r.Pattern}
-		return fmt.Errorf("a retry topic has the rights of its consumer group: use %s", group)
+		for _, name := range strings.FieldsFunc(r.Name, func(c rune) bool { return !possibleName.MatchString(string(c)) }) {
+			all = append(all, Resource{r.Type, name, r.Pattern})
+		}
+	case isRetry:
+		return []Resource{{GroupResource, group, r.Pattern}}
 	}
-	return nil
+	return all
 }
 
-// checkEffect returns an error if e would have no effect as a policy of u.
-func (u *user) checkEffect(kind int, e *entry) error {
-	if err := e.checkMatches(kind); err != nil {
-		return fmt.Errorf("a policy for %q can match nothing: %w", e.resource, err)
+// includes reports whether r matches every name that o matches.
+func (r Resource) includes(o Resource) bool {
+	return r.Matches(o.Type, []byte(o.Name)) && (r.Pattern != Literal || o.Pattern == Literal)
+}
+
+// whyNoMatch returns why no request can match e at s, or "". s is nil for any server.
+func (e *entry) whyNoMatch(kind int, s *Server) string {
+	r := e.resource
+	switch used, intended := usedActions[r.Type], r.Intended(); {
+	case r.Type == NamespaceResource:
+		return fmt.Sprintf("a namespace is only a prefix of names: use %s,%s", intended[0], intended[1])
+	case e.actions&used == 0 && e.decision == Deny && kind == custom:
+		// Scripts commonly allow Pub on a producer group, and accounts of 4.9 convert to such defaults. Neither needs a note.
+		return fmt.Sprintf("no request needs %s on it: use %s", e.actions, used)
+	case r.Type == ClusterResource && s != nil && !r.Matches(ClusterResource, []byte(s.Cluster)):
+		return "this server is not in that cluster: use Cluster:*"
+	case r.Type == ClusterResource:
+	case !possibleName.MatchString(r.Name):
+		return "use up to 255 letters, digits and % | - _ for the name"
+	case intended != nil:
+		return fmt.Sprintf("a retry topic has the rights of its consumer group: use %s", intended[0])
 	}
-	if u.super && e.decision == Deny {
-		return fmt.Errorf("no policy denies anything to the super user %s: run mqadmin updateUser -t Normal first", u.name)
+	return ""
+}
+
+// leavesOpen reports whether u still has a right that e, a denial that matches nothing, was meant to take.
+func (u *user) leavesOpen(e *entry) bool {
+	all := slices.Concat(u.policies[:]...)
+	for _, r := range e.resource.Intended() {
+		var allowed, denied Actions
+		for _, o := range all {
+			switch {
+			case o.decision == Allow && (o.resource.includes(r) || r.includes(o.resource)):
+				allowed |= o.actions
+			case o.decision == Deny && o.resource.String() == r.String():
+				denied |= o.actions
+			}
+		}
+		if allowed&^denied&e.actions&usedActions[r.Type] != 0 {
+			return true
+		}
 	}
-	return nil
+	return false
+}
+
+// checkEffect returns a note for each entry of a, which t already has, that can match nothing at s. That is an error only if the
+// user would keep a right which a was meant to take, or if no part of a denial has an effect.
+func (t *Table) checkEffect(a protocol.ACLInfo, s *Server) (notes []string, err error) {
+	u, err := t.subject(a.Subject)
+	if err != nil {
+		return nil, err
+	}
+	var denies, matches bool
+	for _, p := range a.Policies {
+		for _, text := range p.Entries {
+			e, _ := parseEntry(text) // t has it
+			if denies = denies || e.decision == Deny; denies && u.super {
+				return nil, fmt.Errorf("no policy denies anything to the super user %s: run mqadmin updateUser -t Normal first", u.name)
+			}
+			why := e.whyNoMatch(policyKind(p.PolicyType), s)
+			if why == "" {
+				matches = true
+				continue
+			}
+			note := fmt.Sprintf("a policy for %q can match nothing: %s", e.resource, why)
+			if e.decision == Deny && u.leavesOpen(&e) {
+				return nil, errors.New("nothing is changed: " + note)
+			}
+			notes = append(notes, note)
+		}
+	}
+	if denies && !matches {
+		return nil, errors.New("nothing is changed: " + notes[0])
+	}
+	return notes, nil
 }
 
 // Server is the broker or name server that has a table of users.
@@ -62,11 +123,9 @@ type Server struct {
 	Nodes   *NodeConfig
 }
 
-// Answer is like the function [Answer], and also rejects the changes that would have no effect on this server.
+// Answer is like the function [Answer], and also rejects the restrictions that would have no effect on this server.
 func (s Server) Answer(req *protocol.Command, users Users) (*protocol.Command, error) {
-	return answer(req, users, func(old, next *Table) error {
-		return errors.Join(s.checkNodeNames(old, next), s.checkClusters(old, next))
-	})
+	return answer(req, users, &s)
 }
 
 // checkNodeNames rejects changes of a user who has the access key of the node secret, as in Apache's guide. Requests
@@ -90,27 +149,4 @@ func (s Server) checkNodeNames(old, next *Table) error {
 		}
 	}
 	return nil
-}
-
-// checkClusters rejects a new policy for another cluster.
-func (s Server) checkClusters(old, next *Table) error {
-	for name, u := range next.users {
-		was := old.users[name]
-		if u == was {
-			continue
-		}
-		for kind, entries := range u.policies {
-			for _, e := range entries {
-				other := e.resource.Type == ClusterResource && !e.resource.Matches(ClusterResource, []byte(s.Cluster))
-				if other && (was == nil || !slices.ContainsFunc(was.policies[kind], e.same)) {
-					return fmt.Errorf("a policy for %q can match nothing: this server is not in that cluster: use Cluster:*", e.resource)
-				}
-			}
-		}
-	}
-	return nil
-}
-
-func (e *entry) same(o entry) bool {
-	return e.resource == o.resource && e.actions == o.actions && e.decision == o.decision && slices.Equal(e.from, o.from)
 }

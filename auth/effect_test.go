@@ -2,6 +2,7 @@ package auth
 
 import (
 	"net/netip"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -53,8 +54,8 @@ func storedUsers(t *testing.T, entries ...protocol.PolicyEntryInfo) *heldUsers {
 	return &heldUsers{table}
 }
 
-// Proves that a policy which can match nothing is rejected with its fix, while a stored one loads, does not hinder other
-// changes, and can be deleted.
+// Proves that a denial which can match nothing is rejected with its fix, unless it is part of one that has an effect; that
+// such a grant is accepted; and that a stored one loads, does not hinder other changes, and can be deleted.
 func TestPoliciesThatMatchNothing(t *testing.T) {
 	for _, c := range []struct{ resource, actions, fix string }{
 		{"Namespace:ns", "All", "Topic:ns%*,Group:ns%*"},
@@ -66,16 +67,37 @@ func TestPoliciesThatMatchNothing(t *testing.T) {
 		{"Cluster:*", "Delete", "use Update"},
 		{"Cluster:other", "All", "Cluster:*"},
 	} {
-		put := func(u *heldUsers, e protocol.PolicyEntryInfo) error {
-			return u.ask(protocol.RequestAuthCreateACL, policies("a", "", e), "subject", "User:a")
+		put := func(u *heldUsers, e ...protocol.PolicyEntryInfo) error {
+			return u.ask(protocol.RequestAuthCreateACL, policies("a", "", e...), "subject", "User:a")
 		}
 		e := entryOf(c.resource, c.actions, "Deny")
 		require.ErrorContains(t, put(storedUsers(t), e), c.fix)
+		require.NoError(t, put(storedUsers(t), e, entryOf("Topic:x", "Pub", "Deny")))
+		require.NoError(t, put(storedUsers(t), entryOf(c.resource, c.actions, "Allow")))
 
 		u := storedUsers(t, e)
 		require.NoError(t, put(u, entryOf("Cluster:c", "Get", "Allow")))
 		require.NoError(t, u.ask(protocol.RequestAuthDeleteACL, nil, "subject", "User:a", "resource", c.resource))
 		require.Len(t, u.table.users["a"].policies[custom], 1)
+	}
+}
+
+// Proves that an effective denial does not hide one that leaves its user a right.
+func TestDenialThatLeavesRight(t *testing.T) {
+	for list, rejected := range map[string]bool{
+		"Topic:x,Namespace:ns":                 true,
+		"Topic:ns%*,Group:ns%*,Namespace:ns":   false,
+		"Topic:x,Topic:%RETRY%g":               true,
+		"Group:g,Topic:%RETRY%g,Cluster:other": false,
+		"Topic:x,Topic: t":                     true,
+	} {
+		var entries []protocol.PolicyEntryInfo
+		for resource := range strings.SplitSeq(list, ",") {
+			entries = append(entries, entryOf(resource, "Sub", "Deny"))
+		}
+		u := storedUsers(t, entryOf("*", "All", "Allow"))
+		err := u.ask(protocol.RequestAuthCreateACL, policies("a", "", entries...), "subject", "User:a")
+		require.Equal(t, rejected, err != nil, "%s: %v", list, err)
 	}
 }
 

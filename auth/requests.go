@@ -22,11 +22,11 @@ type Users interface {
 // Answer answers the requests about users and policies (AUTH_CREATE_USER to AUTH_LIST_ACL, and those of 4.9 that
 // change accounts). An error means that a change was not stored.
 func Answer(req *protocol.Command, users Users) (*protocol.Command, error) {
-	return answer(req, users, func(_, _ *Table) error { return nil })
+	return answer(req, users, nil)
 }
 
-// answer implements [Answer]. check may reject a change.
-func answer(req *protocol.Command, users Users, check func(old, next *Table) error) (*protocol.Command, error) {
+// answer implements [Answer]. server is nil if it is not known.
+func answer(req *protocol.Command, users Users, server *Server) (*protocol.Command, error) {
 	resp := protocol.NewResponse(req, protocol.ResponseSuccess, "")
 	refuse := func(err error) (*protocol.Command, error) {
 		return protocol.NewResponse(req, protocol.ResponseInvalidParameter, err.Error()), nil
@@ -110,7 +110,13 @@ func answer(req *protocol.Command, users Users, check func(old, next *Table) err
 		}
 		a.Subject = acl.Subject
 		change = func(t *Table) (*Table, error) {
-			return t.PutACL(a)
+			next, err := t.putACL(a)
+			if err != nil {
+				return nil, err
+			}
+			notes, err := next.checkEffect(a, server)
+			resp.SetRemark(strings.Join(notes[:min(len(notes), maxNotes)], "; "))
+			return next, err
 		}
 	}
 
@@ -122,8 +128,8 @@ func answer(req *protocol.Command, users Users, check func(old, next *Table) err
 			if refused == nil && users.Required() && t.HasSuper() && !next.HasSuper() {
 				refused = errLastSuper
 			}
-			if refused == nil {
-				refused = check(t, next)
+			if refused == nil && server != nil {
+				refused = server.checkNodeNames(t, next)
 			}
 			return next, refused
 		})
@@ -137,6 +143,9 @@ func answer(req *protocol.Command, users Users, check func(old, next *Table) err
 	}
 	return resp, nil
 }
+
+// maxNotes keeps the remark of a response within its header.
+const maxNotes = 16
 
 var errLastSuper = errors.New("nothing is changed: without this super user nobody could change users any more. " +
 	"Make another one first: mqadmin createUser -t Super")

@@ -82,7 +82,7 @@ func ParseTable(doc []byte) (*Table, error) {
 	for _, a := range d.ACLs {
 		var err error
 		// Earlier releases have stored policies without an effect.
-		if t, err = t.putACL(a, func(*user, int, *entry) error { return nil }); err != nil {
+		if t, err = t.putACL(a); err != nil {
 			return nil, fmt.Errorf("policies of %q: %w", a.Subject, err)
 		}
 	}
@@ -300,13 +300,25 @@ func (t *Table) subject(text string) (*user, error) {
 	return nil, &UnknownUserError{name}
 }
 
-// PutACL adds policy entries to those of a user; one for the same resource is replaced. It rejects an entry that
-// can have no effect.
+// PutACL adds policy entries to those of a user; one for the same resource is replaced. It rejects a denial that
+// would not have its effect.
 func (t *Table) PutACL(a protocol.ACLInfo) (*Table, error) {
-	return t.putACL(a, (*user).checkEffect)
+	next, err := t.putACL(a)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := next.checkEffect(a, nil); err != nil {
+		return nil, err
+	}
+	return next, nil
 }
 
-func (t *Table) putACL(a protocol.ACLInfo, check func(*user, int, *entry) error) (*Table, error) {
+// policyKind returns the index of a type of policy, or -1.
+func policyKind(name string) int {
+	return indexOf(policyTypes[:], cmp.Or(name, protocol.PolicyCustom))
+}
+
+func (t *Table) putACL(a protocol.ACLInfo) (*Table, error) {
 	old, err := t.subject(a.Subject)
 	if err != nil {
 		return nil, err
@@ -314,7 +326,7 @@ func (t *Table) putACL(a protocol.ACLInfo, check func(*user, int, *entry) error)
 
 	u := *old
 	for _, p := range a.Policies {
-		kind := indexOf(policyTypes[:], cmp.Or(p.PolicyType, protocol.PolicyCustom))
+		kind := policyKind(p.PolicyType)
 		if kind < 0 {
 			return nil, fmt.Errorf("policy type %q: want Custom or Default", p.PolicyType)
 		}
@@ -322,9 +334,6 @@ func (t *Table) putACL(a protocol.ACLInfo, check func(*user, int, *entry) error)
 		entries := slices.Clone(u.policies[kind])
 		for _, text := range p.Entries {
 			e, err := parseEntry(text)
-			if err == nil {
-				err = check(old, kind, &e)
-			}
 			if err != nil {
 				return nil, err
 			}
@@ -358,7 +367,7 @@ func (t *Table) DeleteACL(subject, policyType, resource string) (*Table, error) 
 		return t.with(&u), nil
 	}
 
-	kind := indexOf(policyTypes[:], cmp.Or(policyType, protocol.PolicyCustom))
+	kind := policyKind(policyType)
 	if kind < 0 {
 		return nil, fmt.Errorf("policy type %q: want Custom or Default", policyType)
 	}

@@ -247,11 +247,21 @@ func putACL(f *flags, code protocol.RequestCode, what string) action {
 					return err
 				}
 			}
-			acl := &protocol.ACLInfo{Policies: []protocol.PolicyInfo{p}}
-			header := &protocol.ACLHeader{Subject: subjectOf(*subject)}
-			return t.ask(ctx, addr, code, header, acl, nil)
+			return t.putPolicies(ctx, addr, code, &protocol.ACLInfo{Subject: subjectOf(*subject), Policies: []protocol.PolicyInfo{p}})
 		})
 	}
+}
+
+// putPolicies sends policies to a broker, and prints its notes about them.
+func (t *tool) putPolicies(ctx context.Context, addr string, code protocol.RequestCode, acl *protocol.ACLInfo) error {
+	resp, err := t.admin.Invoke(ctx, addr, code, &protocol.ACLHeader{Subject: acl.Subject}, protocol.EncodeBody(acl))
+	if err != nil {
+		return err
+	}
+	if resp.Err() == nil && len(resp.Remark) > 0 {
+		t.note("%s at %s: %s", acl.Subject, addr, string(resp.Remark))
+	}
+	return resp.Err()
 }
 
 // keepSources gives each entry the source addresses that its resource has at a broker now. Without them a change of the
@@ -375,8 +385,7 @@ func copyACL(f *flags) action {
 			if len(wanted) > 0 && !named {
 				continue
 			}
-			header := &protocol.ACLHeader{Subject: a.Subject}
-			if err := t.ask(ctx, *to, protocol.RequestAuthUpdateACL, header, &a, nil); err != nil {
+			if err := t.putPolicies(ctx, *to, protocol.RequestAuthUpdateACL, &a); err != nil {
 				errs = append(errs, err)
 				continue
 			}

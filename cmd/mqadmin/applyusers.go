@@ -119,7 +119,7 @@ func replacePolicies(ctx context.Context, t *tool, addr string, acl protocol.ACL
 	subject := acl.Subject
 	wanted := aclRows([]protocol.ACLInfo{acl})
 	if len(wanted) > 0 {
-		if err := t.ask(ctx, addr, protocol.RequestAuthCreateACL, &protocol.ACLHeader{Subject: subject}, &acl, nil); err != nil {
+		if err := t.putPolicies(ctx, addr, protocol.RequestAuthCreateACL, &acl); err != nil {
 			return err
 		}
 	}

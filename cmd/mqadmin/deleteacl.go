@@ -66,7 +66,7 @@ func planDeletions(t *tool, subject, list string, have []aclRow) (all []protocol
 			return nil, fmt.Errorf("nothing is changed: %s has no policy for %s, but %s: delete that, or add one with createAcl -d Deny",
 				subject, resource, have[other].policy())
 		case i < 0:
-			if err := checkResource(resource); err != nil {
+			if _, err := auth.ParseResource(resource); err != nil {
 				return nil, err
 			}
 			t.note("%s had no such policy", subject)
@@ -81,22 +81,12 @@ func planDeletions(t *tool, subject, list string, have []aclRow) (all []protocol
 	return all, nil
 }
 
-// checkResource returns the error that a server has for a policy on a resource.
-func checkResource(resource string) error {
-	const name = "any"
-	table, err := new(auth.Table).CreateUser(protocol.UserInfo{Username: name, Password: name})
-	if err != nil {
-		return err
-	}
-	entries := []protocol.PolicyEntryInfo{{Resource: resource, Actions: auth.All.Names(), Decision: auth.Allow.String()}}
-	_, err = table.PutACL(protocol.ACLInfo{Subject: subjectOf(name), Policies: []protocol.PolicyInfo{{Entries: entries}}})
-	return err
-}
-
-// allowsSomeOf reports whether r allows something on a name that a resource matches.
+// allowsSomeOf reports whether r allows something on a name that a resource matches, or was meant to.
 func (r aclRow) allowsSomeOf(resource string) bool {
 	a, err := auth.ParseResource(resource)
 	b, _ := auth.ParseResource(r.Resource) // the server has parsed it before
-	overlap := a.Matches(b.Type, []byte(b.Name)) || b.Matches(a.Type, []byte(a.Name))
-	return err == nil && overlap && r.Decision == auth.Allow.String()
+	overlaps := func(a auth.Resource) bool {
+		return a.Matches(b.Type, []byte(b.Name)) || b.Matches(a.Type, []byte(a.Name))
+	}
+	return err == nil && slices.ContainsFunc(append(a.Intended(), a), overlaps) && r.Decision == auth.Allow.String()
 }

@@ -41,7 +41,7 @@ type Config struct {
 	DeleteTopics bool `prop:"deleteTopicWithBrokerRegistration,live"`
 
 	Controller    bool `prop:"enableControllerInNamesrv"` // changes nothing
-	UncleanMaster bool `prop:"enableElectUncleanMaster"`  // rejected
+	UncleanMaster bool `prop:"enableElectUncleanMaster"`  // changes nothing
 
 	daemon.Config
 	daemon.TLSClientConfig // of the console
@@ -112,7 +112,7 @@ func KnownKeys() []config.Known {
 const (
 	// noController is the reason why the keys of Apache's controller have no effect.
 	noController = "automatic failover needs no controller: every name server is a witness, on its listenPort"
-	// noUncleanMaster is the reason for rejecting enableElectUncleanMaster.
+	// noUncleanMaster is the reason why enableElectUncleanMaster has no effect.
 	noUncleanMaster = "a slave that may lack messages leads only after 'mqadmin promote --accept-loss'"
 )
 
@@ -121,8 +121,8 @@ func keys() *config.Keys[Config] {
 	return config.KeysOf(config.Spec[Config]{
 		Inert:  inert,
 		Guards: auth.Guards,
-		Rules: map[string]config.Rule{
-			"enableElectUncleanMaster": {Rejected: "true", Why: noUncleanMaster},
+		Protection: func(c *Config) config.Protection {
+			return daemon.Demands(&c.TLSConfig, c.Authentication, c.Authorization)
 		},
 		Complete: func(c *Config, r *config.Review) {
 			c.CompleteHTTP(r, c.ListenPort, c.BindAddress)
@@ -158,7 +158,7 @@ func keys() *config.Keys[Config] {
 				r.Note("enableControllerInNamesrv", noController)
 			}
 			if c.UncleanMaster {
-				r.Refuse("enableElectUncleanMaster", noUncleanMaster+": use false")
+				r.Note("enableElectUncleanMaster", "has no effect here: "+noUncleanMaster)
 			}
 		},
 		Denied: func(c *Config) []string {

@@ -78,15 +78,14 @@ var misspelt = map[string]string{
 // Proves each text of an error, once.
 func TestConfigErrors(t *testing.T) {
 	for text, want := range map[string]string{
-		"listenPort=0":                  "listenPort is 0: use a whole number from 1 to 65535",
-		"bindAddress=127.0.0.1:9876":    "bindAddress is 127.0.0.1:9876: use one address without a port",
-		"httpPort=9876":                 "httpPort is 9876: listenPort is the same: use another one, or 0 for none",
-		"httpAddress=a b":               "httpAddress is a b: use one address without a port",
-		"kvConfigPath=":                 "kvConfigPath is empty: name a file",
-		"configStorePath=":              "configStorePath is empty: name a file",
-		"enableElectUncleanMaster=true": "enableElectUncleanMaster is true: a slave that may lack messages leads only after 'mqadmin promote --accept-loss': use false",
-		"namesrvAddr=a:1":               "namesrvAddr: unknown key",
-		"listenport=1":                  "listenport: unknown key, did you mean listenPort?",
+		"listenPort=0":               "listenPort is 0: use a whole number from 1 to 65535",
+		"bindAddress=127.0.0.1:9876": "bindAddress is 127.0.0.1:9876: use one address without a port",
+		"httpPort=9876":              "httpPort is 9876: listenPort is the same: use another one, or 0 for none",
+		"httpAddress=a b":            "httpAddress is a b: use one address without a port",
+		"kvConfigPath=":              "kvConfigPath is empty: name a file",
+		"configStorePath=":           "configStorePath is empty: name a file",
+		"namesrvAddr=a:1":            "namesrvAddr: unknown key",
+		"listenport=1":               "listenport: unknown key, did you mean listenPort?",
 	} {
 		_, _, err := load(text)
 		require.EqualError(t, err, "n.conf:1: "+want)

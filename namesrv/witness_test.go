@@ -12,7 +12,7 @@ import (
 
 // Proves that the keys of Apache's embedded controller are accepted, with a notice.
 func TestControllerKeys(t *testing.T) {
-	text := "enableControllerInNamesrv=true\ncontrollerDLegerGroup=g\ncontrollerDLegerPeers=n0-127.0.0.1:1\ncontrollerDLegerSelfId=n0"
+	text := "enableControllerInNamesrv=true\nenableElectUncleanMaster=true\ncontrollerDLegerGroup=g\ncontrollerDLegerPeers=n0-127.0.0.1:1\ncontrollerDLegerSelfId=n0"
 	_, notices, err := LoadConfig(LoadOptions{Text: []byte(text), Strict: true})
 	require.NoError(t, err)
 	require.NotEmpty(t, notices)

@@ -17,3 +17,19 @@ func TestAsksForGuard(t *testing.T) {
 		require.Equal(t, asks, AsksForGuard(key, value), setting)
 	}
 }
+
+// Proves that each demand is met by its own protection, and not by all others together.
+func TestProtectionMeets(t *testing.T) {
+	for setting, needs := range map[string]Protection{
+		"enableACL=true":                   {Authorization: true},
+		"enableAuthentication=true":        {Authentication: true},
+		"security.protocol=SASL_PLAINTEXT": {Authentication: true},
+		"server.ssl.enabled=on":            {TLS: true},
+		"ssl.client.auth=required":         {Certificate: true},
+	} {
+		key, value, _ := strings.Cut(setting, "=")
+		others := Protection{!needs.TLS, !needs.Certificate, !needs.Authentication, !needs.Authorization}
+		require.True(t, needs.Meets(key, value), setting)
+		require.False(t, others.Meets(key, value), setting)
+	}
+}

@@ -40,8 +40,10 @@ type Spec[T any] struct {
 	// new set of values, with fields that it filled before in an update. It may be nil.
 	Complete func(v *T, r *Review)
 	// Guards selects the keys that protect something. An unknown key is an error if Guards selects it, or selects the
-	// known key that is most like it.
+	// known key that is most like it, unless ignoring it is harmless.
 	Guards func(key string) bool
+	// Protection returns that of a configuration. An unknown key that asks for no more is harmless. It may be nil.
+	Protection func(v *T) Protection
 	// Denied lists keys that must not be changed at run time, regardless of their tag.
 	Denied func(v *T) []string
 	// Choices replaces the tag oneof for keys whose values another package defines.

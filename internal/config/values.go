@@ -268,6 +268,9 @@ func (v *Values[T]) complete(r *Review) (*Values[T], []Notice, error) {
 		r.from = v.from
 		v.keys.spec.Complete(&v.v, r)
 	}
+	for _, g := range r.guards {
+		v.reviewGuard(r, g)
+	}
 	if err := errors.Join(r.errs...); err != nil {
 		return nil, r.notices, err
 	}
@@ -323,15 +326,18 @@ func (k *Keys[T]) apply(v *Values[T], r *Review, s Setting, here map[string]Sett
 		if near != "" {
 			text += ", did you mean " + near + "?"
 		}
-		if asks && !guards(near) {
-			text = ErrUnknownKey.Error() + ", and would protect nothing: " + GuardKeys
+		guard := unknownGuard{Setting: Setting{Key: s.Key, Value: value, From: s.From}}
+		if guards(near) {
+			guard.near = near
 		}
-		// A misspelt guard would silently leave its protection off.
-		if strict || asks || guards(name) || guards(near) {
+		switch {
+		case strict:
 			r.errs = append(r.errs, &ValueError{s.Key, value, s.From, text, ErrUnknownKey})
-			return
+		case asks, guards(name), guards(near):
+			r.guards = append(r.guards, guard)
+		default:
+			note("%s", text)
 		}
-		note("%s", text)
 		return
 	}
 
@@ -505,6 +511,7 @@ type Review struct {
 
 	unknown     int // keys so far
 	lastUnknown Notice
+	guards      []unknownGuard
 }
 
 // Set reports whether key has a value other than by default.

@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
-	"slices"
 	"strings"
 
 	"rmq/internal/certs"
@@ -75,14 +74,11 @@ func (c *TLSConfig) review(r *config.Review) {
 	r.Absolute("tls.server.certPath", &c.TLSCert)
 	r.Absolute("tls.server.keyPath", &c.TLSKey)
 	r.Absolute("tls.server.trustCertPath", &c.TLSTrust)
-	if _, err := c.minVersion(); err != nil {
-		r.Refuse("tls.protocols", err.Error())
-	}
-	if _, err := c.ciphers(); err != nil {
-		r.Refuse("tls.ciphers", err.Error())
-	}
+	c.reviewCiphers(r)
 	switch {
-	case c.TLSMode == TLSDisabled && c.TLSNeedClientAuth != "require":
+	case c.TLSMode == TLSDisabled && c.TLSNeedClientAuth == "require":
+		r.Note("tls.server.need.client.auth", "no client needs a certificate, since tls.server.mode is disabled")
+	case c.TLSMode == TLSDisabled:
 	case c.TLSCert == "" && c.TLSKey == "" && !c.TLSTestMode:
 		r.Refuse("tls.server.certPath",
 			"name the certificate, and its key in tls.server.keyPath, or set tls.server.mode=disabled")
@@ -94,39 +90,22 @@ func (c *TLSConfig) review(r *config.Review) {
 	case c.TLSNeedClientAuth == "require" && c.TLSMode != TLSEnforcing:
 		r.Refuse("tls.server.need.client.auth",
 			"clients without TLS would need no certificate: set tls.server.mode=enforcing, or use optional until they have moved")
+	case c.TLSAuthClient && c.TLSNeedClientAuth == "none" && r.Set("tls.server.need.client.auth"):
+		r.Note("tls.server.authClient", "no client is asked for a certificate, since tls.server.need.client.auth is none")
 	case c.TLSAuthClient && c.TLSNeedClientAuth == "none":
 		r.Refuse("tls.server.authClient", "no client is asked for a certificate: set tls.server.need.client.auth too, or remove this key")
 	}
 }
 
-func commaList(text string) []string {
-	return strings.Fields(strings.ReplaceAll(text, ",", " "))
-}
-
-// minVersion returns the oldest version of TLS that tls.protocols allows.
-func (c *TLSConfig) minVersion() (uint16, error) {
-	switch names := commaList(c.TLSProtocols); {
-	case len(names) == 0, slices.Contains(names, "TLSv1.2"):
-		return tls.VersionTLS12, nil
-	case slices.Contains(names, "TLSv1.3"):
-		return tls.VersionTLS13, nil
+// Demands returns the protection of a server that has these keys, and this access control.
+func Demands(c *TLSConfig, authentication, authorization bool) config.Protection {
+	enforced := c.TLSMode == TLSEnforcing
+	return config.Protection{
+		TLS:            enforced,
+		Certificate:    enforced && c.TLSNeedClientAuth == "require",
+		Authentication: authentication,
+		Authorization:  authorization,
 	}
-	return 0, errors.New("it names no supported version: use TLSv1.3, or TLSv1.2,TLSv1.3")
-}
-
-// ciphers returns the secure cipher suites of tls.ciphers; nil if the key is not set.
-func (c *TLSConfig) ciphers() (ids []uint16, err error) {
-	names := commaList(c.TLSCiphers)
-	for _, suite := range tls.CipherSuites() {
-		if slices.Contains(names, suite.Name) {
-			ids = append(ids, suite.ID)
-		}
-	}
-	ofOpenSSL := strings.Contains(c.TLSCiphers, "-") // to skip such a name would lock its clients out
-	if ofOpenSSL || len(names) > 0 && len(ids) == 0 {
-		return nil, errors.New("use the IANA names of secure cipher suites, such as TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384")
-	}
-	return ids, nil
 }
 
 // TLSClientConfig has the keys of TLS for connections that a process opens.

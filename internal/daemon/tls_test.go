@@ -38,7 +38,7 @@ func TestToolTLSFile(t *testing.T) {
 	require.EqualError(t, err, name+":1: tls.client.trustCertPth: unknown key, did you mean tls.client.trustCertPath?")
 }
 
-// Proves that tls.protocols and tls.ciphers take effect or are rejected.
+// Proves that tls.protocols and tls.ciphers take effect, however they are spelt.
 func TestTLSProtocolsAndCiphers(t *testing.T) {
 	const suite = tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256
 	keys := config.KeysOf(config.Spec[TLSConfig]{Complete: (*TLSConfig).review})
@@ -58,8 +58,9 @@ func TestTLSProtocolsAndCiphers(t *testing.T) {
 	require.NoError(t, connect("tls.protocols", "TLSv1.1, TLSv1.2", tls.VersionTLS12))
 	require.NoError(t, connect("tls.protocols", "TLSv1.3", tls.VersionTLS13))
 	require.ErrorContains(t, connect("tls.protocols", "TLSv1.3", tls.VersionTLS12), "protocol version")
-	require.ErrorContains(t, connect("tls.protocols", "1.3", tls.VersionTLS13), "use TLSv1.3")
+	require.ErrorContains(t, connect("tls.protocols", "1.3", tls.VersionTLS12), "protocol version")
 	require.NoError(t, connect("tls.ciphers", tls.CipherSuiteName(suite), tls.VersionTLS12))
 	require.ErrorContains(t, connect("tls.ciphers", "TLS_AES_256_GCM_SHA384", tls.VersionTLS12), "handshake failure")
-	require.ErrorContains(t, connect("tls.ciphers", "HIGH", tls.VersionTLS12), "IANA names")
+	require.ErrorContains(t, connect("tls.ciphers", "HIGH", tls.VersionTLS12), "handshake failure")
+	require.NoError(t, connect("tls.ciphers", "DHE-RSA-AES128-SHA:ECDHE-ECDSA-AES128-GCM-SHA256", tls.VersionTLS12))
 }

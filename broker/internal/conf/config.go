@@ -256,7 +256,7 @@ type Config struct {
 	// leader.
 	AfterTotalPowerLoss string `prop:"afterTotalPowerLoss,important,oneof=longest-log|wait"`
 
-	// Features of Apache that this broker lacks. Switching one on is refused, see reviewAbsent.
+	// Features of Apache that this broker lacks, see reviewAbsent.
 	UncleanMaster     bool `prop:"enableElectUncleanMaster"`
 	SlaveActingMaster bool `prop:"enableSlaveActingMaster"`
 	Duplication       bool `prop:"duplicationEnable"`
@@ -382,9 +382,12 @@ func keys(o LoadOptions) *config.Keys[Config] {
 	}
 
 	return config.KeysOf(config.Spec[Config]{
-		Aliases:  aliases,
-		Inert:    inert,
-		Guards:   auth.Guards,
+		Aliases: aliases,
+		Inert:   inert,
+		Guards:  auth.Guards,
+		Protection: func(c *Config) config.Protection {
+			return daemon.Demands(&c.TLSConfig, c.Authentication, c.Authorization)
+		},
 		Complete: complete,
 		Denied:   denied,
 		Choices:  map[string][]string{"writeMode": engine.WriteModeNames()},
@@ -620,8 +623,6 @@ type absentFeature struct {
 
 func (c *Config) absentFeatures() []absentFeature {
 	return []absentFeature{
-		{c.UncleanMaster, "enableElectUncleanMaster", "a slave that may lack messages leads only after 'mqadmin promote --accept-loss'"},
-		{c.SlaveActingMaster, "enableSlaveActingMaster", "this version has no acting masters"},
 		{c.Duplication, "duplicationEnable", "slaves get their copy from brokerRole"},
 		{c.MultiDispatch, "enableMultiDispatch",
 			"this version puts a message into one queue only, and lite topics work without the key"},
@@ -632,12 +633,19 @@ func (c *Config) absentFeatures() []absentFeature {
 	}
 }
 
-// reviewAbsent refuses keys that switch on features which this broker lacks.
+// reviewAbsent refuses keys that switch on features which this broker lacks, if messages would be lost or exposed without them.
 func (c *Config) reviewAbsent(r *config.Review) {
 	for _, absent := range c.absentFeatures() {
 		if absent.on {
 			r.Refuse(absent.key, absent.want+": use false")
 		}
+	}
+	if c.UncleanMaster {
+		r.Note("enableElectUncleanMaster",
+			"has no effect here: a slave that may lack messages leads only after 'mqadmin promote --accept-loss'")
+	}
+	if c.SlaveActingMaster {
+		r.Note("enableSlaveActingMaster", "has no effect here: timed messages and transactions wait for a master, see enableControllerMode")
 	}
 	if c.ACL && c.Authorization {
 		r.Note("aclEnable",

@@ -267,8 +267,6 @@ func TestConfigErrors(t *testing.T) {
 		"memoryLimit=64M":                    "memoryLimit is 67108864: use 134217728 (128M) or more, or 0 for none",
 		"storeType=defaultRocksDB":           "storeType is defaultRocksDB: there is no other store than default here",
 		"fileReservedTime=0":                 "fileReservedTime is 0: use a whole number of h from 1 on",
-		"enableElectUncleanMaster=true":      "enableElectUncleanMaster is true: a slave that may lack messages leads only after 'mqadmin promote --accept-loss': use false",
-		"enableSlaveActingMaster=true":       "enableSlaveActingMaster is true: this version has no acting masters: use false",
 		"duplicationEnable=true":             "duplicationEnable is true: slaves get their copy from brokerRole: use false",
 		"haMasterAddress=a":                  "haMasterAddress is a: use host:port of the master, the port being its haListenPort",
 		"haStockPeers=10.0.0.7:1;a":          "haStockPeers is 10.0.0.7:1;a: use addresses without a port or prefixes such as 10.0.0.0/24, several separated by ;",
@@ -451,4 +449,33 @@ func TestHalfGuarded(t *testing.T) {
 	_, notices, err := onHost(users + "formerNodeCredentials=none")
 	require.NoError(t, err)
 	require.Contains(t, strings.Join(said(notices), "|"), "any host can still")
+}
+
+// Proves that a key which asks for no more protection than the broker has is accepted, with a notice.
+func TestHarmlessKeys(t *testing.T) {
+	const protected = "authenticationEnabled=true\nauthorizationEnabled=true\ntls.server.mode=enforcing\n"
+	for _, text := range []string{
+		protected + "enableACL=true",
+		protected + "aclEnabled=true",
+		protected + "tlsMode=enforcing",
+		protected + "authenticationEnable=true",
+		"enableAclRpcHookForClusterMode=true",
+		"tlsTestModeEnable=true",
+		"auth.enabled=false",
+		"enableElectUncleanMaster=true",
+		"enableSlaveActingMaster=true",
+		"tls.server.need.client.auth=none\ntls.server.authClient=true",
+		"tls.server.mode=disabled\ntls.server.need.client.auth=require",
+		"tls.protocols=TLSv1.1",
+		"tls.ciphers=HIGH",
+	} {
+		_, notices, err := onHost(text)
+		require.NoError(t, err, text)
+		key, _, _ := strings.Cut(text[strings.LastIndex(text, "\n")+1:], "=")
+		require.Contains(t, fmt.Sprint(notices), key+": ", text)
+	}
+	for _, open := range []string{"ssl.client.auth=required", "tls.server.need.client.aut=require", "tls.keystore=/a.jks"} {
+		_, _, err := onHost(protected + open)
+		require.ErrorContains(t, err, "unknown key", open)
+	}
 }

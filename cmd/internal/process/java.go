@@ -17,10 +17,11 @@ var javaVariables = []string{"JAVA_OPT", "JAVA_OPT_EXT"}
 
 // javaKeys are the system properties whose key has another name. Those of TLS have the same.
 var javaKeys = map[string]string{
-	"rocketmq.namesrv.addr": nameServers,
-	"rocketmq.home.dir":     "rocketmqHome",
-	"rocketmq.zone":         "zoneName",
-	"tls.enable":            "useTLS",
+	"rocketmq.namesrv.addr":                       nameServers,
+	"rocketmq.home.dir":                           "rocketmqHome",
+	"rocketmq.zone":                               "zoneName",
+	"tls.enable":                                  "useTLS",
+	"org.apache.rocketmq.remoting.ssl.mode":       "tls.server.mode",
 	"rocketmq.broker.diskSpaceWarningLevelRatio":  "diskSpaceWarningLevelRatio",
 	"rocketmq.broker.diskSpaceCleanForciblyRatio": "diskSpaceCleanForciblyRatio",
 }

@@ -151,18 +151,7 @@ func (p *proxyFlags) take(name, key string, settings []config.Setting) []config.
 // checkGuards returns an error if the file asks for protection that a broker with the configuration c lacks.
 func (p *proxyFlags) checkGuards(c *broker.Config) error {
 	for _, key := range slices.Sorted(maps.Keys(p.keys)) {
-		var met bool
-		switch lower := strings.ToLower(key); {
-		case key == "tlsTestModeEnable", key == "enableAclRpcHookForClusterMode", key == "migrateAuthFromV1Enabled":
-			continue // they demand nothing of clients
-		case strings.Contains(lower, "tls"), strings.Contains(lower, "ssl"):
-			met = c.TLSMode == daemon.TLSEnforcing
-		case strings.Contains(lower, "authentication"):
-			met = c.Authentication
-		default:
-			met = c.Authorization
-		}
-		if !met && config.AsksForGuard(key, p.keys[key]) {
+		if !daemon.Demands(&c.TLSConfig, c.Authentication, c.Authorization).Meets(key, p.keys[key]) {
 			return fmt.Errorf("%s=%s in %s would protect nothing, since the gRPC port follows the broker's file: there %s",
 				key, p.keys[key], p.file, config.GuardKeys)
 		}

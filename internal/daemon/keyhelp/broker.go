@@ -222,14 +222,14 @@ var clientTLSKeys = group{"TLS for outgoing connections", []text{
 
 var uncleanMaster = text{
 	key:     "enableElectUncleanMaster",
-	meaning: "In Apache, lets the controller elect a slave that is not in sync.",
+	meaning: "In Apache, lets the controller elect a slave that is not in sync. It is ignored with a warning.",
 }
 
 var unsupportedKeys = group{"Unsupported features", []text{
 	uncleanMaster,
 	{
 		key:     "enableSlaveActingMaster",
-		meaning: "In Apache, lets a slave take over some duties of a failed master.",
+		meaning: "In Apache, lets a slave take over some duties of a failed master. It is ignored with a warning.",
 	},
 	{
 		key:     "duplicationEnable",

@@ -144,9 +144,10 @@ var serverTLSKeys = group{"TLS for incoming connections", []text{
 	},
 	{
 		key:    "tls.ciphers",
-		syntax: "IANA names, separated by `,`",
+		syntax: "IANA or OpenSSL names, separated by `,` or `:`",
 		meaning: "Cipher suites that TLS 1.2 may use. " +
-			"Insecure ones are never used, and those of TLS 1.3 are fixed. Empty: all secure ones.",
+			"Insecure ones are never used, and those of TLS 1.3 are fixed. Empty: all secure ones. " +
+			"If it names none that is supported: ECDHE with AES-256-GCM.",
 	},
 }}
 

@@ -109,14 +109,13 @@ func (s *Service) follow(ctx context.Context) error {
 			continue
 		}
 
-		if err != nil {
-			s.pair.failure.Store(&err)
-		}
 		// The same error is logged only once, unless a stream has run in between.
 		what := "cannot follow the master, trying again"
 		lost := s.followed.Swap(false)
 		if failed = addr; lost {
 			failed = ""
+		} else if err != nil {
+			s.pair.failure.Store(&err)
 		}
 		// A node with automatic failover tries several addresses in turn.
 		if text := fmt.Sprint(err); lost || text != last && (!s.pair.active() || s.logged.Due(text)) {

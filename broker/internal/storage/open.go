@@ -303,7 +303,7 @@ func pairOptions(c *conf.Config, o engine.Options) ha.Options {
 		FailoverTimeout:   c.FailoverTimeout,
 		Learner:           c.AsyncLearner,
 		Slave:             c.BrokerRole == conf.RoleSlave,
-		Symmetric:         c.BrokerID <= 0,
+		Symmetric:         c.BrokerRole == conf.RoleSlave && c.BrokerID <= 0,
 		ID:                replicaID(c),
 		Cluster:           c.BrokerClusterName + "/" + c.BrokerName,
 		Listen:            net.JoinHostPort(c.BindAddress, strconv.Itoa(c.HAListenPort)),

@@ -18,7 +18,7 @@ export CGO_ENABLED = 0
 
 .DEFAULT_GOAL := help
 REF         ?= HEAD
-RELEASED     = 96aa08e 78ad959 6f888b8 93a815b 889325c
+RELEASED     = 96aa08e 78ad959 6f888b8 93a815b 889325c 1d9181f
 BENCH       ?= .
 COUNT       ?= 6
 BENCHTIME   ?= 1s
@@ -177,8 +177,8 @@ compat-stores: go-version ## have each release in RELEASED that has none yet wri
 	@set -e; tmp=$$(mktemp -d); trap 'rm -rf $$tmp' EXIT; for commit in $(RELEASED); do \
 	out=$(CURDIR)/test/compat/testdata/released/$$commit; [ ! -d $$out ] || continue; \
 	mkdir $$tmp/$$commit; git archive $$commit | tar -x -C $$tmp/$$commit; \
-	mkdir -p $$tmp/$$commit/test/compat/released; cp test/compat/released/*.go $$tmp/$$commit/test/compat/released; \
-	$(GO) run -C $$tmp/$$commit ./test/compat/released $$commit $$out; done
+	mkdir -p $$tmp/$$commit/test/compat/released; cp -R test/compat/released/. $$tmp/$$commit/test/compat/released; \
+	$(GO) run -C $$tmp/$$commit ./test/compat/released $$commit $$tmp/samples; mv $$tmp/samples $$out; done
 
 fuzz: FUZZTIME ?= 10m
 fuzz: FUZZCACHE = $$($(GO) env GOCACHE)/fuzz/rmq

@@ -3,20 +3,16 @@ package compat
 import (
 	"archive/tar"
 	"bytes"
-	"cmp"
 	"compress/gzip"
 	"context"
 	"encoding/json"
 	"errors"
 	"io"
-	"log/slog"
 	"maps"
-	"net"
 	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -32,7 +28,6 @@ import (
 	"rmq/replication/raftlog"
 	"rmq/results"
 	"rmq/results/report"
-	"rmq/test/local"
 )
 
 // expected is the file expected.json of a sample: what its writer had been acknowledged.
@@ -50,6 +45,8 @@ type expected struct {
 		Offset       int64
 	}
 	Features []string // see featureChecks
+
+	Replication map[string]string // directory → the address of the replication port that the broker had
 
 	inBucket bool // the messages have left the disk, so no query by key finds them
 }
@@ -100,6 +97,21 @@ func TestReleasedStores(t *testing.T) {
 				want.checkRepaired(t, dir)
 			case "bucket":
 				want.checkBucket(t, dir)
+			case "failover-paired":
+				checkWaits(t, file, "master", "slave")
+				want.checkPaired(t, dir)
+			case "failover-master-alone":
+				checkWaits(t, file, "slave")
+				want.checkAlone(t, dir, "master", "slave")
+			case "failover-slave-alone":
+				checkWaits(t, file, "master")
+				want.checkAlone(t, dir, "slave", "master")
+			case "retired":
+				want.checkRetired(t, dir)
+			case "clock-forwards", "clock-back":
+				checkStepped(t, file)
+			case "trace":
+				checkTrace(t, dir)
 			default:
 				want.checkBrokers(t, dir)
 			}
@@ -247,91 +259,34 @@ const patience = time.Minute
 func (e *expected) checkBrokers(t *testing.T, dir string) *sampleBroker {
 	t.Helper()
 	ctx := t.Context()
-	quiet := slog.New(slog.DiscardHandler)
-	names, err := local.Namesrv(dir, nil, quiet)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, local.Stop(names.Shutdown)) })
-
-	// The members of a group know each other by the addresses that they had when the sample was written.
-	now, peers := map[string]string{}, []string{}
-	for _, keys := range e.Nodes {
-		if len(peers) > 0 || keys["dLegerPeers"] == "" {
-			continue
-		}
-		for p := range strings.SplitSeq(keys["dLegerPeers"], ";") {
-			id, addr, _ := strings.Cut(p, "-")
-			port, err := local.Port()
-			require.NoError(t, err)
-			now[addr] = "127.0.0.1:" + strconv.Itoa(port)
-			peers = append(peers, id+"-"+now[addr])
-		}
-	}
-	dial := func(ctx context.Context, addr string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "tcp", cmp.Or(now[addr], addr))
-	}
-	nodes := map[string]*broker.Broker{} // by their addresses
-	var addrs []string
-	for _, name := range slices.Sorted(maps.Keys(e.Nodes)) {
-		keys := maps.Clone(e.Nodes[name])
-		keys["namesrvAddr"] = names.Addr().String()
-		if len(peers) > 0 {
-			keys["dLegerPeers"] = strings.Join(peers, ";")
-		}
-		port, err := local.Port()
-		require.NoError(t, err)
-		b, err := local.Broker(filepath.Join(dir, name), port, keys, broker.Options{Logger: quiet, Dial: dial})
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, local.Stop(b.Shutdown)) })
-		addrs = append(addrs, "127.0.0.1:"+strconv.Itoa(port))
-		nodes[addrs[len(addrs)-1]] = b
-	}
-	c, err := client.New(client.Options{NameServers: names.Addr().String(), Timeout: patience, RouteInterval: 100 * time.Millisecond, Logger: quiet})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, local.Stop(c.Close)) })
-
-	leader := func() string {
-		for addr, b := range nodes {
-			if b.IsMaster() {
-				return addr
-			}
-		}
-		return ""
-	}
-	eventually := func(what string, ok func() bool) { require.Eventually(t, ok, patience, 10*time.Millisecond, what) }
-	eventually("a node leads", func() bool { return leader() != "" })
-	e.checkLeader(t, c, leader())
+	c := e.newCluster(t, dir)
+	names := slices.Sorted(maps.Keys(e.Nodes))
+	c.start(names...)
+	c.checkLeads(c.awaitLeader())
 	switch {
-	case len(peers) > 0:
-		for i, id := range []string{"n0", "n1", "n2"} {
-			if addrs[i] == leader() {
+	case len(c.peers) > 0:
+		for _, id := range names {
+			if id == c.leader() {
 				continue
 			}
-			eventually(id+" leads", func() bool {
-				if at := leader(); at != "" && at != addrs[i] {
-					_ = c.Admin().TransferLeader(ctx, at, id) // it may have to catch up first
+			c.eventually(id+" leads", func() bool {
+				if at := c.leader(); at != "" && at != id {
+					_ = c.client.Admin().TransferLeader(ctx, c.addr(at), id) // it may have to catch up first
 				}
-				return leader() == addrs[i]
+				return c.leader() == id
 			})
-			e.checkLeader(t, c, addrs[i])
+			c.checkLeads(id)
 		}
-	case len(addrs) == 2:
-		epochs, err := c.Admin().Epochs(ctx, addrs[0])
+	case len(names) == 2:
+		epochs, err := c.client.Admin().Epochs(ctx, c.addr("master"))
 		require.NoError(t, err)
 		require.Greater(t, len(epochs.EpochList), 1, "the master knows its reign in the sample")
-		require.NoError(t, local.Stop(nodes[addrs[0]].Shutdown))
-		delete(nodes, addrs[0])
-		_, err = c.Admin().Promote(ctx, addrs[1], true)
+		c.stop("master")
+		_, err = c.client.Admin().Promote(ctx, c.addr("slave"), true)
 		require.NoError(t, err)
-		eventually("the slave leads", func() bool { return leader() == addrs[1] })
-		e.checkLeader(t, c, addrs[1])
+		c.checkLeads("slave")
 	}
-
-	// These checks consume, so only the last leader gets them. In a pair that is the former slave.
-	last := &sampleBroker{t, c, leader(), nodes[leader()]}
-	for _, name := range e.Features {
-		featureChecks[name](t, last)
-	}
-	return last
+	return c.checkFeatures()
 }
 
 // checkLeader asks the broker that leads for everything that the sample holds.

@@ -31,6 +31,22 @@ var publishedFigures = map[string]map[string][]string{
 		"powercut-sync":    {"67.6 k"},
 		"powercut-group":   {"65.8 k"},
 	},
+	"1d9181f": {
+		"java":             {"27.2 k", "9.25 ms"},
+		"modes-waiting":    {"40.0 k", "16.4 k"},
+		"modes-link":       {"20.6 k"},
+		"modes-streaming":  {"557 k", "19.3 ms"},
+		"brokers":          {"40.4 k", "421 k", "18.8 ms"},
+		"brokers-durable":  {"312 k", "73.6 k"},
+		"batching":         {"1.23 M", "764 k"},
+		"engine":           {"541 k", "443 µs"},
+		"reads":            {"326 k", "68.2 ms"},
+		"topics":           {"229 k", "42.1 k"},
+		"failover-systems": {"15.9 ms", "8.98 s"},
+		"failover-raft":    {"80.8 ms"},
+		"failover-slave":   {"15.4 k"},
+		"powercut-async":   {"39.4 s", "57.6 ms"},
+	},
 }
 
 // checkReport has today's rmqbench write the pages from the archive of a release's `make report`.
@@ -68,6 +84,13 @@ var exportedFields = map[string]map[string]string{
 		"failover-systems": `,kafka,async,raft,.*,kill,.*,8\.?609706`,
 		"failover-slave":   `,wire,async,async,.*,probe,kill,4,`,
 		"powercut-sync":    `,kafka,sync,none,.*,powercut,.*,14\.?980369`,
+	},
+	"1d9181f": {
+		"main":             `,wire,sync,raft,.*,32386,.*,4263\.935,`,
+		"durability":       `,wire,async,none,.*,93323\.5,`,
+		"topics":           `,kafka,.*,203479\.5,`,
+		"failover-systems": `,kafka,async,raft,.*,kill,.*,16\.045239`,
+		"powercut-group":   `,kafka,sync,raft,.*,powercut,.*,20\.342764`,
 	},
 }
 

@@ -1,6 +1,6 @@
 # Included by the Makefile at the top. Drills run the programs of bin/ on 127.0.0.1, .2 and .3.
 
-UPGRADES_FROM := 96aa08e 78ad959 93a815b 889325c
+UPGRADES_FROM := 96aa08e 78ad959 93a815b 889325c 1d9181f
 
 DRILLS := go test -tags drills -count=1 $(DRILL_FLAGS)
 

@@ -42,6 +42,9 @@ var before04 = []string{"96aa08e", "78ad959", "6f888b8"}
 // before05 are the releases before 0.5.
 var before05 = append([]string{"93a815b"}, before04...)
 
+// before06 are the releases before 0.6.
+var before06 = append([]string{"889325c"}, before05...)
+
 // has returns the features of the release.
 func (w *writer) has() []feature {
 	return slices.DeleteFunc(slices.Clone(features), func(f feature) bool {

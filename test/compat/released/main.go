@@ -62,6 +62,8 @@ type Expected struct {
 	Offsets  []Offset                     `json:"offsets"`
 	// Features are those of features.go that the sample has.
 	Features []string `json:"features,omitempty"`
+	// Replication has the address of each node's replication port, which the other nodes have saved.
+	Replication map[string]string `json:"replication,omitempty"`
 }
 
 const (
@@ -109,13 +111,22 @@ func run(release, out string) error {
 			return w.brokers(dir, syscall.SIGKILL, map[string]map[string]string{"broker": {"flushDiskType": "SYNC_FLUSH"}})
 		},
 		"pair": func(dir string) (*Expected, error) {
-			return w.brokers(dir, syscall.SIGTERM, map[string]map[string]string{"master": {"brokerRole": "SYNC_MASTER"}, "slave": {"brokerRole": "SLAVE", "brokerId": "1"}})
+			return w.brokers(dir, syscall.SIGTERM, masterAndSlave())
 		},
 		"group": w.group,
 	}
 	if !slices.Contains(before04, release) {
 		samples["repaired"] = w.repaired
 		samples["bucket"] = w.bucket
+	}
+	if !slices.Contains(before06, release) {
+		samples["failover-paired"] = w.paired
+		samples["failover-master-alone"] = w.alone("master", "slave", syscall.SIGTERM)
+		samples["failover-slave-alone"] = w.alone("slave", "master", syscall.SIGKILL)
+		samples["retired"] = w.retired
+		samples["clock-forwards"] = stepped("8h")
+		samples["clock-back"] = stepped("-8h")
+		samples["trace"] = w.trace
 	}
 	for name, write := range samples {
 		dir := filepath.Join(work, name)
@@ -183,11 +194,45 @@ func (w *writer) engine(dir string) (*Expected, error) {
 
 // benchmark measures two settings for a moment.
 func (w *writer) benchmark(dir string) (*Expected, error) {
-	cmd := exec.CommandContext(context.Background(), w.work+"/bin/rmqbench", "run", "--flush=async,sync", "--topics=1", "--rate=max", "--duration=200ms", "--warmup=100ms", "--settle=100ms",
-		"--reps=2", "--no-probe", "--max-bytes=1GiB", "--dir=data", "--out=run")
+	return w.measure(dir, "--flush=async,sync", "--topics=1", "--rate=max", "--duration=200ms", "--warmup=100ms", "--reps=2")
+}
+
+// trace is a store, its trace, and a run that has replayed it.
+func (w *writer) trace(dir string) (*Expected, error) {
+	if _, err := w.brokers(dir, syscall.SIGTERM, map[string]map[string]string{"broker": {}}); err != nil {
+		return nil, err
+	}
+	if _, err := output(dir, w.work+"/bin/rmqbench", "trace", "broker", "--out=trace.csv"); err != nil {
+		return nil, err
+	}
+	return w.measure(dir, "--replay=trace.csv", "--flush=async", "--reps=1", "--segment=64MiB")
+}
+
+// stepped returns the writer of a broker whose clock has stepped while messages waited.
+// That needs packages which the first releases lack, so it is a program of its own.
+func stepped(by string) func(dir string) (*Expected, error) {
+	return func(dir string) (*Expected, error) {
+		_, err := output(".", "go", "run", "./test/compat/released/stepped", dir, by)
+		return &Expected{}, err
+	}
+}
+
+// output runs a program in dir.
+func output(dir, program string, args ...string) ([]byte, error) {
+	cmd := exec.CommandContext(context.Background(), program, args...)
 	cmd.Dir = dir
-	if b, err := cmd.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("%w: %s", err, b)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		return nil, fmt.Errorf("%w: %s", err, out)
+	}
+	return out, nil
+}
+
+// measure leaves a run of the benchmark in dir/run.
+func (w *writer) measure(dir string, flags ...string) (*Expected, error) {
+	args := append([]string{"run", "--settle=100ms", "--no-probe", "--max-bytes=1GiB", "--dir=data", "--out=run"}, flags...)
+	if _, err := output(dir, w.work+"/bin/rmqbench", args...); err != nil {
+		return nil, err
 	}
 	return &Expected{}, errors.Join(os.RemoveAll(dir+"/data"), os.RemoveAll(dir+"/run/report.html"))
 }
@@ -220,6 +265,11 @@ func freePort() (int, error) {
 
 // brokers starts a name server and brokers with those keys, writes through them, and ends them with a signal.
 func (w *writer) brokers(dir string, end syscall.Signal, nodes map[string]map[string]string, steps ...step) (*Expected, error) {
+	return w.cluster(dir, nodes, func(c *cluster) error { return c.stopAll(end) }, steps...)
+}
+
+// cluster is like brokers, and lets finish end them.
+func (w *writer) cluster(dir string, nodes map[string]map[string]string, finish func(*cluster) error, steps ...step) (*Expected, error) {
 	port, err := freePort()
 	if err != nil {
 		return nil, err
@@ -231,13 +281,9 @@ func (w *writer) brokers(dir string, end syscall.Signal, nodes map[string]map[st
 		return nil, err
 	}
 	defer func() { _ = stop(ns, syscall.SIGTERM) }()
-	e := &Expected{Nodes: nodes}
-	var running []*exec.Cmd
-	defer func() {
-		for _, cmd := range running {
-			_ = stop(cmd, syscall.SIGKILL)
-		}
-	}()
+	e := &Expected{Nodes: nodes, Replication: map[string]string{}}
+	c := &cluster{writer: w, namesrv: namesrv, witness: ns, running: map[string]*exec.Cmd{}, addrs: map[string]string{}}
+	defer func() { _ = c.stopAll(syscall.SIGKILL) }()
 	for _, name := range slices.Sorted(maps.Keys(nodes)) {
 		keys := nodes[name]
 		maps.Copy(keys, files)
@@ -263,18 +309,19 @@ func (w *writer) brokers(dir string, end syscall.Signal, nodes map[string]map[st
 		if err != nil {
 			return nil, err
 		}
-		running = append(running, cmd)
+		c.running[name] = cmd
+		c.addrs[name] = "127.0.0.1:" + strconv.Itoa(port)
+		e.Replication[name] = "127.0.0.1:" + strconv.Itoa(ha)
+	}
+	if nodes["slave"] != nil { // it registers before it follows
+		if err := c.admin(`#InSyncSlaveNum\s+1`, "haStatus", "-c", "DefaultCluster"); err != nil {
+			return nil, err
+		}
 	}
 	if err := w.send(namesrv, e, steps); err != nil {
 		return nil, err
 	}
-	for len(running) > 0 {
-		if err := stop(running[0], end); err != nil {
-			return nil, err
-		}
-		running = running[1:]
-	}
-	return e, nil
+	return e, finish(c)
 }
 
 // start returns when the program says that it is up.

@@ -1,0 +1,122 @@
+// Command stepped writes the sample of a broker whose clock has stepped while messages waited.
+//
+//	stepped DIR STEP
+//
+// It leaves the store in DIR/broker, and describes it in DIR/waiting.json. Command released runs it in the tree of a release.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"log"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"time"
+
+	"rmq/broker"
+	"rmq/internal/steady/steadytest"
+	"rmq/message"
+	"rmq/remoting"
+	"rmq/remoting/protocol"
+	"rmq/test/local"
+)
+
+// waiting is the file waiting.json.
+type waiting struct {
+	Keys   map[string]string `json:"keys"`   // of the broker
+	Due    time.Time         `json:"due"`    // by the clock after the step
+	Bodies []string          `json:"bodies"` // which the consumer group Newcomers can then pop from the topic Later
+}
+
+const delay = 30 * time.Minute
+
+var keys = map[string]string{
+	"brokerName": "Sample", "defaultTopicQueueNums": "1",
+	"mappedFileSizeCommitLog": "16384", "mappedFileSizeConsumeQueue": "400", "maxHashSlotNum": "50", "maxIndexNum": "100",
+	"fileReservedTime": "1000000", "diskMaxUsedSpaceRatio": "95", "cleanFileForciblyEnable": "false",
+}
+
+func main() {
+	log.SetFlags(0)
+	if len(os.Args) != 3 {
+		log.Fatal("usage: stepped DIR STEP")
+	}
+	step, err := time.ParseDuration(os.Args[2])
+	if err == nil {
+		err = run(os.Args[1], step)
+	}
+	if err != nil {
+		log.Fatal("stepped: ", err)
+	}
+}
+
+func run(dir string, step time.Duration) error {
+	port, err := local.Port()
+	if err != nil {
+		return err
+	}
+	var clock steadytest.Clock
+	b, err := local.Broker(dir+"/broker", port, keys, broker.Options{Clock: clock.Now})
+	if err != nil {
+		return err
+	}
+	due := clock.Now().Add(step + delay)
+	waits := map[string][2]string{
+		"invisible": {"KEYS", "any"},
+		"delayed":   {"DELAY", "16"}, // 30 minutes
+		"timed":     {"TIMER_DELAY_MS", strconv.FormatInt(delay.Milliseconds(), 10)},
+	}
+	if step > 0 { // otherwise that time has passed
+		waits["named"] = [2]string{"TIMER_DELIVER_MS", strconv.FormatInt(due.UnixMilli(), 10)}
+	}
+	err = send(b.Config().ClientAddr(), due.Add(-delay), waits) // the producer's clock is right already
+	clock.Step(step)
+	if err := errors.Join(err, local.Stop(b.Shutdown)); err != nil {
+		return err
+	}
+	text, err := json.Marshal(waiting{Keys: keys, Due: due, Bodies: slices.Sorted(maps.Keys(waits))})
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(dir+"/waiting.json", text, 0o644)
+}
+
+// send stores each body with its property, and pops the one that is visible.
+func send(addr string, born time.Time, waits map[string][2]string) error {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	c, err := remoting.NewClient(ctx, remoting.ClientOptions{})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = c.Close() }()
+	call := func(code protocol.RequestCode, body string, fields map[string]string) error {
+		req := protocol.NewRequest(code)
+		req.Body = []byte(body)
+		for name, value := range fields {
+			req.Add(name, value)
+		}
+		resp, err := c.Call(ctx, addr, req)
+		if err != nil {
+			return err
+		}
+		return resp.Err()
+	}
+	for body, property := range waits {
+		err := call(protocol.RequestSendMessageV2, body, map[string]string{
+			"a": "Writers", "b": "Later", "c": "TBW102", "d": "1", "e": "0", "f": "0", "h": "0",
+			"g": strconv.FormatInt(born.UnixMilli(), 10),
+			"i": string(message.AppendProperty([]byte(nil), property[0], property[1])),
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return call(protocol.RequestPopMessage, "", map[string]string{
+		"consumerGroup": "Newcomers", "topic": "Later", "queueId": "0", "maxMsgNums": "1", "initMode": "0", "pollTime": "20000",
+		"bornTime": strconv.FormatInt(time.Now().UnixMilli(), 10), "invisibleTime": strconv.FormatInt(delay.Milliseconds(), 10),
+	})
+}

@@ -48,6 +48,13 @@ func shrinkSegments(t *testing.T, conf string) {
 	}
 }
 
+// skipIdleWait keeps a guide from waiting until producers have left, since none run here.
+func (g *guide) skipIdleWait() {
+	for i, s := range g.steps {
+		g.steps[i].commands = strings.ReplaceAll(s.commands, "pendingMessages ", "pendingMessages --idle 0s ")
+	}
+}
+
 // pages are those whose commands are played.
 var pages = []string{
 	"README.md", "docs/DEPLOY.md", "docs/OPERATIONS.md", "docs/TROUBLESHOOTING.md", "docs/MESSAGING.md", "docs/SECURITY.md",
@@ -67,16 +74,13 @@ func TestGuides(t *testing.T) {
 		pages, all = []string{*onePage}, true
 	}
 	for _, page := range pages {
-		ofPage := guides(t, page)
+		ofPage := guides(t, today, page)
 		require.NotEmpty(t, ofPage, "%s has no commands to play", page)
 		for _, g := range ofPage {
 			if len(g.hosts()) > 1 && !all {
 				continue
 			}
-			for i, s := range g.steps {
-				// No producers run here, so there is no need to wait until they have left.
-				g.steps[i].commands = strings.ReplaceAll(s.commands, "pendingMessages ", "pendingMessages --idle 0s ")
-			}
+			g.skipIdleWait()
 			t.Run(filepath.Base(page)+"/"+g.title, func(t *testing.T) {
 				t.Parallel()
 				require.NoError(t, g.play(t, dir, time.Minute))

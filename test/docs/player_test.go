@@ -65,10 +65,13 @@ var (
 // defaultHosts is where commands are typed before a comment names a host.
 var defaultHosts = []string{"192.168.1.10"}
 
-// guides reads the guides of a page.
-func guides(t *testing.T, path string) []*guide {
+// today is the root of the working tree.
+const today = "../.."
+
+// guides reads the guides of a page in the tree at root.
+func guides(t *testing.T, root, path string) []*guide {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("../..", path))
+	text, err := os.ReadFile(filepath.Join(root, path))
 	require.NoError(t, err)
 	var all []*guide
 	g, hosts := &guide{}, defaultHosts
@@ -80,7 +83,7 @@ func guides(t *testing.T, path string) []*guide {
 		}
 		if m := firstFile.FindStringSubmatch(lines[i]); m != nil {
 			for _, file := range strings.Fields(m[1]) {
-				first, err := os.ReadFile(filepath.Join("testdata", file))
+				first, err := os.ReadFile(filepath.Join(root, "test/docs/testdata", file))
 				require.NoError(t, err)
 				hosts = g.add(i+1, hosts, strings.Split(strings.TrimSpace(string(first)), "\n"))
 			}
@@ -183,10 +186,25 @@ func (g *guide) hosts() []string {
 // begins in.
 func (g *guide) play(t *testing.T, programs string, patience time.Duration) error {
 	t.Helper()
+	shells := startHosts(t, g.hosts(), programs, patience)
+	for _, s := range g.steps {
+		sh := shells[s.host]
+		err := sh.do(t, s)
+		t.Logf("on %s:\n%s\n%s", s.host, s.commands, sh.screen(t)) // with -v, for whoever writes a guide
+		if err != nil {
+			return fmt.Errorf("%s:%d: %w; the page shows:\n%s", g.page, s.line, err, strings.Join(s.prints, "\n"))
+		}
+	}
+	return nil
+}
+
+// startHosts returns a shell for each of some new, connected hosts. They end with the test.
+func startHosts(t *testing.T, hosts []string, programs string, patience time.Duration) map[string]*shell {
+	t.Helper()
 	base := t.TempDir()
 	shells := map[string]*shell{}
 	var pids []string
-	for _, host := range g.hosts() {
+	for _, host := range hosts {
 		shells[host] = newShell(t, base, host, programs)
 		shells[host].patience = patience
 		pids = append(pids, strconv.Itoa(shells[host].process.Pid))
@@ -207,15 +225,7 @@ set -e; cd ~/rocketmq; PATH=$PWD/bin:$PATH`)
 			}
 		})
 	}
-	for _, s := range g.steps {
-		sh := shells[s.host]
-		err := sh.do(t, s)
-		t.Logf("on %s:\n%s\n%s", s.host, s.commands, sh.screen(t)) // with -v, for whoever writes a guide
-		if err != nil {
-			return fmt.Errorf("%s:%d: %w; the page shows:\n%s", g.page, s.line, err, strings.Join(s.prints, "\n"))
-		}
-	}
-	return nil
+	return shells
 }
 
 func newShell(t *testing.T, base, host, programs string) *shell {

@@ -150,7 +150,7 @@ func (g *guide) addText(commands string) {
 func (p *procedure) once(t *testing.T) *guide {
 	t.Helper()
 	if p.page != "" {
-		all := guides(t, p.page)
+		all := guides(t, today, p.page)
 		at := slices.IndexFunc(all, func(g *guide) bool { return g.title == p.title })
 		require.GreaterOrEqual(t, at, 0, "%s has no commands under %q", p.page, p.title)
 		return all[at]

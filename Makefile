@@ -25,7 +25,7 @@ BENCHTIME   ?= 1s
 TOOL         = $(GO) tool -modfile=tools/go.mod
 
 .PHONY: help help-all build programs install package package-test man bench-quick growth bench-grpc topics test test-long race race-short vet api compat-stores lint fmt fmt-check tidy tidy-check generate proto fuzz fuzz-smoke metamorphic mutate \
-	crash guides procedures bench bench-process bench-compare bench-against browser e2e cover clean ci clean-tree go-version
+	crash guides manuals procedures bench bench-process bench-compare bench-against browser e2e cover clean ci clean-tree go-version
 
 # The targets that `make help` lists, in this order.
 COMMON       = build test bench-quick install man package fmt lint race ci clean help-all
@@ -168,8 +168,10 @@ tidy-check:
 	$(GO) -C tools/pulsar mod tidy -diff
 	$(GO) -C tools/pebble mod tidy -diff
 
+need-history = @for commit in $(RELEASED); do git cat-file -e $$commit^{commit} 2>/dev/null || { echo "make $@: this tree has no commit $$commit to compare with: run 'git fetch --unshallow', or use a full clone"; exit 1; }; done
+
 api: go-version ## compare the exported Go API with that of each release in RELEASED; fails on a break
-	@for commit in $(RELEASED); do git cat-file -e $$commit^{commit} 2>/dev/null || { echo "make api: this tree has no commit $$commit to compare with: run 'git fetch --unshallow', or use a full clone"; exit 1; }; done
+	$(need-history)
 	$(GO) build -modfile=tools/go.mod -o $(BIN)/apidiff golang.org/x/exp/cmd/apidiff
 	RMQ_APIDIFF=$(CURDIR)/$(BIN)/apidiff RMQ_RELEASED="$(RELEASED)" $(GO) test -count=1 -timeout 30m ./test/api
 
@@ -245,6 +247,14 @@ guides: go-version ## run the commands of the manual and of the Chinese guides a
 	@unshare --net --pid --fork --mount true 2>/dev/null || echo "* guides: NOT PLAYED, they need root and network namespaces *"
 	RMQ_GUIDES=all $(GO) test -count=1 -timeout 10m -run TestGuides ./test/docs
 
+# The manuals of 0.5, the fifth release, and of all later ones.
+MANUALS ?= $(wordlist 5,$(words $(RELEASED)),$(RELEASED))
+
+manuals: go-version ## run the commands, files and policies in the manuals of earlier releases against today's programs (needs root); FULL=1 plays every guide
+	$(need-history)
+	@[ -x $(HELM) ] || echo "* manuals: the chart's values are NOT CHECKED, they need Helm: run 'make k8s-install' *"
+	RMQ_MANUALS="$(MANUALS)" RMQ_HELM=$(wildcard $(HELM)) $(GO) test -count=1 -timeout 30m -run TestReleasedManuals ./test/docs $(if $(FULL),-full)
+
 procedures: go-version ## run each maintenance procedure of the manual twice, under traffic of all kinds (needs root)
 	RMQ_GUIDES=procedures $(GO) test -count=1 -timeout 30m -parallel 6 -run TestProcedures ./test/docs
 
@@ -293,4 +303,4 @@ clean-tree:
 	@[ -z "$$(git status --porcelain)" ] || { echo "the working tree is not clean:"; git status --short; exit 1; }
 
 ci: export RMQ_NEEDS_BROWSER = 1
-ci: fmt-check test-long api tidy-check generate lint race-short fuzz-smoke explore-short sweep-short drills-short soak-short robust-short filesystems corruption-short conformance bucket-test guides interop-store interop-short test-plain cross chart-test package-test k8s-short clean-tree ## what CI runs after the tests
+ci: fmt-check test-long api tidy-check generate lint race-short fuzz-smoke explore-short sweep-short drills-short soak-short robust-short filesystems corruption-short conformance bucket-test guides interop-store interop-short test-plain cross chart-test manuals package-test k8s-short clean-tree ## what CI runs after the tests

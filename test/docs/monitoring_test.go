@@ -2,6 +2,7 @@ package docs
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"regexp"
 	"slices"
@@ -93,17 +94,24 @@ func exported(t *testing.T) map[string][]string {
 // series finds the metrics of an expression and the labels that it asks of them.
 var series = regexp.MustCompile(`\b((?:rmq|rocketmq|process|go)_\w+|up)\b(?:\{([^}]*)\})?`)
 
-func checkExpression(t *testing.T, known map[string][]string, expr string) {
-	t.Helper()
+// checkExpression returns an error if an expression uses a metric or a label that is not known.
+func checkExpression(known map[string][]string, expr string) error {
 	found := series.FindAllStringSubmatch(expr, -1)
-	require.NotEmpty(t, found, expr)
+	if len(found) == 0 {
+		return fmt.Errorf("%s has no metric", expr)
+	}
 	for _, m := range found {
 		labels, ok := known[strings.TrimSuffix(m[1], "_bucket")]
-		require.True(t, ok, "%s: nothing exports %s", expr, m[1])
+		if !ok {
+			return fmt.Errorf("%s: nothing exports %s", expr, m[1])
+		}
 		for _, label := range regexp.MustCompile(`(\w+)=`).FindAllStringSubmatch(m[2], -1) {
-			require.True(t, label[1] == "job" || slices.Contains(labels, label[1]), "%s has no label %s, only %s", m[1], label[1], labels)
+			if label[1] != "job" && !slices.Contains(labels, label[1]) {
+				return fmt.Errorf("%s has no label %s, only %s", m[1], label[1], labels)
+			}
 		}
 	}
+	return nil
 }
 
 // Proves that every metric of the alert rules is exported with the labels that they use, and that each rule says what to do.
@@ -124,7 +132,7 @@ func TestAlerts(t *testing.T) {
 	for _, g := range file.Groups {
 		require.NotEmpty(t, g.Rules)
 		for _, r := range g.Rules {
-			checkExpression(t, known, r.Expr)
+			require.NoError(t, checkExpression(known, r.Expr))
 			require.NotEmpty(t, r.Annotations["summary"], r.Alert)
 			require.NotEmpty(t, r.Annotations["action"], r.Alert)
 			require.Contains(t, []string{"warning", "critical"}, r.Labels["severity"], r.Alert)
@@ -148,7 +156,7 @@ func TestDashboard(t *testing.T) {
 	for _, p := range board.Panels {
 		require.NotEmpty(t, p.Targets, p.Title)
 		for _, target := range p.Targets {
-			checkExpression(t, known, target.Expr)
+			require.NoError(t, checkExpression(known, target.Expr))
 		}
 	}
 }

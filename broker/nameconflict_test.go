@@ -34,14 +34,16 @@ func (s *replicaSet) awaitRoutes(a *client.Admin) {
 	slices.Sort(want)
 	until(s.t, "the routes have these nodes", func() bool {
 		info, err := a.Cluster(s.t.Context())
-		require.NoError(s.t, err)
+		if err != nil {
+			return false
+		}
 		addrs := info.BrokerAddrTable["broker-a"].BrokerAddrs
 		return addrs[0] != "" && slices.Equal(want, slices.Sorted(maps.Values(addrs)))
 	})
 }
 
 // Proves that no node of a second log with a higher epoch gets the name, also not while the first changes its leader; that
-// health lists them all; and that they register once the first is gone.
+// health lists them all; and that they register once the first is gone, until that returns.
 func TestNameBelongsToOneLog(t *testing.T) {
 	t.Parallel()
 	for _, modes := range [][2]string{{"raft", "raft"}, {"raft", "pair"}, {"pair", "raft"}, {"pair", "pair"}} {
@@ -77,6 +79,10 @@ func TestNameBelongsToOneLog(t *testing.T) {
 			first.awaitRoutes(a)
 			first.stopAll()
 			second.awaitRoutes(a)
+			for i := range first.nodes {
+				first.start(i)
+			}
+			first.awaitRoutes(a)
 		})
 	}
 }
@@ -100,4 +106,16 @@ func TestCopyOfLoneMaster(t *testing.T) {
 	p := connect(t, s.nodes[other])
 	require.Contains(t, p.require(p.call(sendRequest("T", 0, "x")), protocol.ResponseServiceNotAvailable), "is the master")
 	connect(t, s.nodes[master]).send("T", 0, "x")
+}
+
+// Proves that a slave keeps the name for its log while its master returns empty, and gets the routes by a promotion.
+func TestEmptiedMasterGetsNoName(t *testing.T) {
+	t.Parallel()
+	nameServer := startWitness(t)
+	a := adminAt(t, nameServer)
+	s := startReplicaSet(t, "pair", "namesrvAddr="+nameServer)
+	s.awaitRoutes(a)
+	awaitKind(t, s.replaceDisk(0), health.NameConflict)
+	connectAs(t, s.nodes[1], "root", "r").ask(request(protocol.RequestPromoteReplica, "acceptLoss", "true"), nil)
+	(&replicaSet{t: t, nodes: s.nodes[1:]}).awaitRoutes(a)
 }

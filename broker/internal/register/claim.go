@@ -20,15 +20,16 @@ type claim struct {
 	members []string           // the replication addresses of its raft group; nil for a master or slave
 	master  bool
 	// slave is set at a configured slave without automatic failover, which leads only by an operator's decision.
-	slave  bool
-	yields bool // it stays out of the routes, because another node has the name
+	slave bool
+	// yields is set if it does not hold the name for its log: it has a rival, or is a replica that has never found its place.
+	yields bool
 }
 
 // The keys of a claim in the runtime information, beside those of its status.
 const (
 	keyName    = "brokerName"
 	keyMembers = "replicationMembers"
-	keyYields  = "brokerNameTaken"
+	keyYields  = "brokerNameYielded"
 )
 
 // ownClaim describes this node.
@@ -81,7 +82,9 @@ func (svc *Service) AddClaim(info map[string]string) {
 	c := svc.Conf()
 	info[keyName] = c.BrokerName
 	info[keyMembers] = strings.Join(memberAddrs(c), " ")
-	info[keyYields] = strconv.FormatBool(svc.Registrar.rival.Load() != nil)
+	st := svc.Store.Status()
+	stray := st.Foreign || st.Role == replication.Follower && st.Quiet < 0
+	info[keyYields] = strconv.FormatBool(stray || svc.Registrar.rival.Load() != nil)
 }
 
 // parseClaim reads the runtime information of the node at addr. Apache's broker reports no role, so listedAsMaster decides.
@@ -119,7 +122,7 @@ func (c *claim) otherLog(o *claim) bool {
 // yieldsTo reports whether c must leave its name to o, which had it first.
 func (c *claim) yieldsTo(o *claim) bool {
 	switch {
-	case o.yields, o.name != "" && o.name != c.name:
+	case o.name != "" && o.name != c.name:
 		return false
 	case c.otherLog(o):
 		return true

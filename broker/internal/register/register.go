@@ -66,6 +66,7 @@ type Registrar struct {
 	meta   *metadata.Service // may be nil
 
 	rival  atomic.Pointer[rival] // nil while the name is this node's
+	absent atomic.Pointer[rival] // the holder of the name that did not respond when this node took it
 	logged run.Seldom
 
 	tls    *tls.Config     // nil: plain text

@@ -1,9 +1,11 @@
 package register
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -20,6 +22,10 @@ const (
 	rivalPeriod = time.Second     // between two checks by a node whose name is taken
 	watchPeriod = 5 * time.Second // between two checks by a registered node
 	rivalLimit  = time.Second     // for another node to respond
+	// A rival that no longer responds keeps its name for restartTime, or hangTime if it may only be slow, and gets it back within returnTime.
+	restartTime = 5 * time.Second
+	hangTime    = time.Minute
+	returnTime  = 10 * time.Minute
 )
 
 var errNameTaken = errors.New("another broker has this name")
@@ -31,6 +37,9 @@ type rival struct {
 	// nodes are the addresses that were registered with it. They keep the name during an election, and while a name
 	// server restarts.
 	nodes []string
+
+	origin string    // of its log; "": not known
+	seen   time.Time // when it last responded, or was in the routes
 }
 
 // Conflict returns the condition of a node that stays out of the routes because of a rival, or nil.
@@ -77,10 +86,19 @@ func (r *Registrar) awaitName(ctx context.Context, conn *remoting.Conn, t *nameS
 // watchName finds a rival that has registered at the same time as this node, or while it did not respond. It runs beside the
 // session, so that a frozen master does not delay the registration of its successor.
 func (r *Registrar) watchName(ctx context.Context, conn *remoting.Conn) {
-	for run.Sleep(ctx, watchPeriod, nil) {
-		// A change of the master can look like a rival for a moment. The session reports a failed connection.
-		if other, _ := r.findRival(ctx, conn, nil); other != nil && run.Sleep(ctx, rivalPeriod, nil) {
+	// Without the jitter, two nodes that have started together would both yield, and both return.
+	for run.Sleep(ctx, watchPeriod-rand.N(watchPeriod/4), nil) {
+		listed, _ := r.listedNodes(ctx, conn) // the session reports a failed connection
+		found := r.returned(ctx)
+		if found == nil {
+			found, _ = r.firstRival(ctx, listed, []string{listed[protocol.MasterID]})
+		}
+		// A change of the master can look like a rival for a moment.
+		if found != nil && run.Sleep(ctx, rivalPeriod, nil) {
 			_, _ = r.checkName(ctx, conn)
+		}
+		if id, _ := r.Identity(); listed != nil && listed[id] == "" {
+			r.Reregister() // a rival has taken this node's place there, and left again
 		}
 	}
 }
@@ -88,48 +106,102 @@ func (r *Registrar) watchName(ctx context.Context, conn *remoting.Conn) {
 // checkName updates and returns the rival, which counts at all name servers.
 func (r *Registrar) checkName(ctx context.Context, conn *remoting.Conn) (*rival, error) {
 	known := r.rival.Load()
-	found, err := r.findRival(ctx, conn, known)
-	if err == nil {
-		r.rival.CompareAndSwap(known, found) // or another session has a newer result
-	}
-	return r.rival.Load(), err
-}
-
-// findRival checks the registered master, and the nodes of a known rival.
-func (r *Registrar) findRival(ctx context.Context, conn *remoting.Conn, known *rival) (*rival, error) {
 	listed, err := r.listedNodes(ctx, conn)
 	if err != nil {
 		return nil, err
 	}
-	master := listed[protocol.MasterID]
-	nodes := slices.Collect(maps.Values(listed))
-	suspects := []string{master}
-	if known != nil {
-		suspects = append(suspects, known.nodes...)
+	found := r.returned(ctx)
+	if found == nil {
+		found = r.findRival(ctx, listed, known)
 	}
-
-	for i, addr := range suspects {
-		if addr == "" || addr == r.Conf().ClientAddr() || i > 0 && addr == master {
-			continue
-		}
-		other, err := r.claimOf(ctx, addr, addr == master)
-		if errors.Is(err, context.DeadlineExceeded) && known != nil && slices.Contains(nodes, addr) {
-			return known, nil // it may only be slow
-		}
-		// A name server still lists a master for a while after it has died.
-		own := r.ownClaim()
-		if other == nil || !own.yieldsTo(other) {
-			continue
-		}
-		if i > 0 {
-			nodes = known.nodes
-		}
-		return &rival{addr: addr, otherLog: own.otherLog(other), nodes: nodes}, nil
+	if ctx.Err() == nil {
+		r.rival.CompareAndSwap(known, found) // or another session has a newer result
 	}
-	return nil, ctx.Err()
+	return r.rival.Load(), ctx.Err()
 }
 
-// listedNodes returns the addresses that a name server has for this node's name, by id. It may refuse to list them.
+// findRival checks the registered nodes, and those of a known rival. It remembers a holder of the name that does not respond.
+func (r *Registrar) findRival(ctx context.Context, listed map[int64]string, known *rival) *rival {
+	var suspects []string
+	for _, id := range slices.Sorted(maps.Keys(listed)) {
+		suspects = append(suspects, listed[id])
+	}
+	holder := &rival{addr: listed[protocol.MasterID], nodes: suspects, seen: time.Now()}
+	if known != nil {
+		holder = known
+		suspects = slices.Concat([]string{known.addr}, suspects, known.nodes)
+	}
+
+	found, failed := r.firstRival(ctx, listed, suspects)
+	hangs := errors.Is(failed[holder.addr], context.DeadlineExceeded)
+	switch since := time.Since(holder.seen); {
+	case found != nil || failed[holder.addr] == nil:
+		return found
+	case known != nil && (since < restartTime || hangs && since < hangTime):
+		return known
+	case known != nil || hangs:
+		r.absent.Store(holder)
+	}
+	return nil
+}
+
+// firstRival asks the suspects in turn. failed has the errors of those that have not responded.
+func (r *Registrar) firstRival(ctx context.Context, listed map[int64]string, suspects []string) (_ *rival, failed map[string]error) {
+	failed = map[string]error{}
+	var nodes []string
+	for _, addr := range suspects {
+		if addr != "" && addr != r.Conf().ClientAddr() && !slices.Contains(nodes, addr) {
+			nodes = append(nodes, addr)
+		}
+	}
+	for _, addr := range nodes {
+		other, err := r.claimOf(ctx, addr, addr == listed[protocol.MasterID])
+		switch own := r.ownClaim(); {
+		case err != nil:
+			failed[addr] = err // a name server still lists a node for a while after it has died
+		case other.yields:
+		case own.yieldsTo(other) && !r.leaderYields(ctx, other):
+			return newRival(&own, other, nodes), failed
+		case other.master && addr == listed[protocol.MasterID]:
+			return nil, failed // the name is with this node's log
+		}
+	}
+	return nil, failed
+}
+
+// leaderYields reports whether the leader of a replica has given up the name. The replica alone would keep it from both logs.
+func (r *Registrar) leaderYields(ctx context.Context, replica *claim) bool {
+	if replica.master || replica.status.Client == "" {
+		return false
+	}
+	leader, err := r.claimOf(ctx, replica.status.Client, false)
+	return err == nil && leader.master && leader.yields && !replica.otherLog(leader)
+}
+
+func newRival(own, other *claim, nodes []string) *rival {
+	return &rival{addr: other.addr, otherLog: own.otherLog(other), nodes: nodes, origin: other.status.Origin, seen: time.Now()}
+}
+
+// returned finds the log in whose absence this node has taken the name. Its nodes yield to this one, which came second.
+func (r *Registrar) returned(ctx context.Context) *rival {
+	absent := r.absent.Load()
+	if absent == nil || time.Since(absent.seen) > returnTime {
+		return nil
+	}
+	for _, addr := range absent.nodes {
+		if addr == r.Conf().ClientAddr() {
+			continue
+		}
+		other, err := r.claimOf(ctx, addr, false)
+		own := r.ownClaim()
+		if err == nil && other.master && own.yieldsTo(other) && cmp.Or(absent.origin, other.status.Origin) == other.status.Origin {
+			return newRival(&own, other, absent.nodes)
+		}
+	}
+	return nil
+}
+
+// listedNodes returns the addresses that a name server has for this node's name, by id; nil if it refuses to list them.
 func (r *Registrar) listedNodes(ctx context.Context, conn *remoting.Conn) (map[int64]string, error) {
 	c := r.Conf()
 	ctx, cancel := context.WithTimeout(ctx, c.RegisterTimeout)
@@ -139,8 +211,10 @@ func (r *Registrar) listedNodes(ctx context.Context, conn *remoting.Conn) (map[i
 		return nil, err
 	}
 	var info protocol.ClusterInfo
-	_ = protocol.DecodeBody(resp.Body, &info) // a rejection names no node
-	return info.BrokerAddrTable[c.BrokerName].BrokerAddrs, nil
+	if readable := resp.Err() == nil && protocol.DecodeBody(resp.Body, &info) == nil; !readable {
+		return nil, nil
+	}
+	return maps.Collect(maps.All(info.BrokerAddrTable[c.BrokerName].BrokerAddrs)), nil
 }
 
 // claimOf asks the node at addr to describe itself.

@@ -112,7 +112,6 @@ func TestRetriesOfTwoTopics(t *testing.T) {
 	one := root.newUser(t, "one", "Topic:A", "Group:G")
 	both := root.newUser(t, "both", "Topic:A", "Topic:B", "Group:G")
 	const retries = "%RETRY%G"
-	both.beat("of-both", "G", "B")
 	for _, body := range []string{"A0", "B1", "A2"} {
 		both.send(retries, 0, body, names.PropRetryTopic, body[:1])
 	}
@@ -126,6 +125,7 @@ func TestRetriesOfTwoTopics(t *testing.T) {
 	one.refused(popRequest("G", retries, time.Hour, time.Minute), noRight)
 	require.Equal(t, []string{"B1"}, both.bodiesOf(popRequest("G", retries, time.Hour, 0)))
 
+	both.beat("of-both", "G", "B")
 	require.Equal(t, []string{"A0"}, one.pull("G", retries, 0, 0, "*", 0).bodies())
 	require.Equal(t, "1", one.call(pullRequest("G", retries, 0, 0, "*", 0)).GetString("nextBeginOffset"))
 	require.Contains(t, one.refused(pullRequest("G", retries, 0, 1, "*", time.Minute), noRight), "Topic:B")

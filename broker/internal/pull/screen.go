@@ -74,16 +74,25 @@ func addOnce(batch []int64, n int64) []int64 {
 	return append(batch, n)
 }
 
-// leavesToMember reports whether a member with the right to m can get it. A member that pulls has its queue to itself.
+// leavesToMember reports whether a member with the right to m can get it. A member that pulls has its queue to itself. While the
+// group is offline, any user with the rights may become one.
 func (s *Screen) leavesToMember(p *PullParams, m *message.Record) (yes bool) {
 	svc := p.cs.svc
-	for _, member := range svc.clients.Consumers.Members(p.Group.GroupName) {
+	members := svc.clients.Consumers.Members(p.Group.GroupName)
+	for _, member := range members {
 		if !s.Pops && member.User == p.user {
 			return false
 		}
 		yes = yes || svc.meta.CheckMessage(svc.clients.Caller(member), m, auth.Sub) == nil
 	}
-	return yes
+	rules := svc.meta.Users.Guard.Rules()
+	if len(members) > 0 || rules == nil {
+		return yes
+	}
+	return slices.ContainsFunc(rules.Table.ListUsers(""), func(u protocol.UserInfo) bool {
+		who := rules.Caller(u.Username, p.cs.Source(svc.Conf()), p.cs.ClaimedAddr())
+		return who.Limited() && who.CheckGroup([]byte(p.Group.GroupName), auth.Sub) == nil && svc.meta.CheckMessage(who, m, auth.Sub) == nil
+	})
 }
 
 func (s *Screen) stop(m *message.Record, no *auth.Refusal) {

@@ -32,6 +32,21 @@ func (t *tool) expectMasters(ctx context.Context, to *target) {
 	}
 }
 
+// expectMastersOf is expectMasters for the clusters of a topic. Its route lacks a broker that is down.
+func (t *tool) expectMastersOf(ctx context.Context, topic string) {
+	route, err := t.admin.Route(ctx, topic)
+	if err != nil {
+		return // the command reports it
+	}
+	clusters := map[string]bool{}
+	for _, b := range route.BrokerDatas {
+		if !clusters[b.Cluster] {
+			clusters[b.Cluster] = true
+			t.leaveOut(absentMasters(ctx, t, b.Cluster))
+		}
+	}
+}
+
 // allUsers returns the users and policies that any master of the target has.
 func allUsers(ctx context.Context, t *tool, to *target) (*userdiff.Comparison, error) {
 	addrs, err := to.masters(ctx, t)

@@ -275,6 +275,9 @@ func cleanAction(f *flags, what string, call cleanCall) action {
 		addrs := func(ctx context.Context, t *tool) ([]string, error) {
 			return nodesOf(ctx, t, *addr, *cluster)
 		}
+		if *addr == "" && *cluster != "" {
+			t.leaveOut(absentMasters(ctx, t, *cluster))
+		}
 		return perBroker(ctx, t, addrs, "success: "+what+" of %s", func(addr string) error {
 			return call(t.admin, ctx, addr)
 		})

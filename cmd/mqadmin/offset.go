@@ -98,6 +98,7 @@ func resetOffsetByTime(f *flags) action {
 		head := fmt.Sprintf("start reset consumer offset by specified, group[%s], topic[%s], force[%v], "+
 			"timestamp(string)[%s], timestamp(long)[%d]",
 			*group, *topic, *force, *at, resetMillis(when))
+		t.expectMastersOf(ctx, *topic)
 		moved, err := t.admin.ResetOffsets(ctx, *topic, *group, when, *force)
 		return resetResult(*group, *topic, head, moved, err)
 	}
@@ -188,6 +189,7 @@ func resetOffsetByTimeOld(f *flags) action {
 		if err != nil {
 			return nil, err
 		}
+		t.expectMastersOf(ctx, *topic)
 		stats, err := t.admin.ConsumeStats(ctx, *group, *topic)
 		if err != nil {
 			return nil, err
@@ -235,6 +237,7 @@ func skipAccumulatedMessage(f *flags) action {
 	f.truth("force", "f", true, "ignored: offsets always move forward")
 	f.ignored("cluster", "c", "a topic's brokers are found by its name")
 	return func(ctx context.Context, t *tool) (any, error) {
+		t.expectMastersOf(ctx, *topic)
 		moved, err := t.admin.ResetOffsets(ctx, *topic, *group, time.Time{}, true)
 		return resetResult(*group, *topic, "", moved, err)
 	}
@@ -247,6 +250,7 @@ func cloneGroupOffset(f *flags) action {
 	topic := f.need("topic", "t", "`name` of the topic")
 	f.ignored("offline", "o", "offsets are read from and written to the brokers in any case")
 	return func(ctx context.Context, t *tool) (any, error) {
+		t.expectMastersOf(ctx, *topic)
 		if err := t.admin.CloneOffsets(ctx, *from, *to, *topic); err != nil {
 			return nil, err
 		}

@@ -105,7 +105,9 @@ func (t *Table) checkEffect(a protocol.ACLInfo, s *Server) (notes []string, err 
 				continue
 			}
 			note := fmt.Sprintf("a policy for %q can match nothing: %s", e.resource, why)
-			if e.decision == Deny && u.leavesOpen(&e) {
+			misspeltCluster := s != nil && e.resource.Type == ClusterResource && e.resource.Name != s.Cluster &&
+				strings.EqualFold(e.resource.Name, s.Cluster)
+			if e.decision == Deny && (misspeltCluster || u.leavesOpen(&e)) {
 				return nil, errors.New("nothing is changed: " + note)
 			}
 			notes = append(notes, note)

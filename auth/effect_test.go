@@ -89,6 +89,7 @@ func TestDenialThatLeavesRight(t *testing.T) {
 		"Topic:ns%*,Group:ns%*,Namespace:ns":   false,
 		"Topic:x,Topic:%RETRY%g":               true,
 		"Group:g,Topic:%RETRY%g,Cluster:other": false,
+		"Topic:x,Cluster:C":                    true,
 		"Topic:x,Topic: t":                     true,
 	} {
 		var entries []protocol.PolicyEntryInfo

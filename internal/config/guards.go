@@ -10,7 +10,7 @@ import (
 var guardWord = regexp.MustCompile(`(^|[._-])(?i:tls|ssl|acl|auth|sasl)|Tls|TLS|Ssl|SSL|Acl|ACL|Auth|Sasl|SASL`)
 
 // noDemand matches the keys with such a word that turn a protection off, or demand nothing of clients.
-var noDemand = regexp.MustCompile(`(?i)^(disable|skip|ignore)(d|_|\.|-)?(tls|ssl|acl|auth)|(tls|ssl|acl|auth)[._-]?disable|insecure|testmode|rpchook|migrate`)
+var noDemand = regexp.MustCompile(`(?i)^(disable|skip|ignore)(d|_|\.|-)?(tls|ssl|acl|auth)|(tls|ssl|acl|auth)[._-]?disable|testmode|rpchook|migrate`)
 
 // AsksForGuard reports whether a setting reads as a demand for access control or TLS, in the spelling of any product.
 func AsksForGuard(key, value string) bool {
@@ -58,6 +58,8 @@ type unknownGuard struct {
 	near string // the most similar known key, if that is a guard
 }
 
+var plainSwitch = regexp.MustCompile(`(?i)^(tls|auth|authentication|authorization)[._-]?(enabled?|mode)=(true|false|yes|no|on|off|enforcing)$`)
+
 // reviewGuard rejects g if the server would be more open without it than its user has asked.
 func (v *Values[T]) reviewGuard(r *Review, g unknownGuard) {
 	spec := &v.keys.spec
@@ -66,18 +68,14 @@ func (v *Values[T]) reviewGuard(r *Review, g unknownGuard) {
 		has = spec.Protection(&v.v)
 	}
 	text := ErrUnknownKey.Error()
-	var harmless bool
+	// A key among those of the guards may be any restriction, whatever its value, unless it is a plain switch.
+	harmless := has.Meets(g.Key, g.Value) && (plainSwitch.MatchString(g.Key+"="+g.Value) || g.near == "" && !spec.Guards(g.Key))
 	switch now, _ := v.Text(g.near); {
 	case g.near != "":
 		text += ", did you mean " + g.near + "?"
-		harmless = strings.EqualFold(now, g.Value)
-	case AsksForGuard(g.Key, g.Value):
-		if harmless = has.Meets(g.Key, g.Value); !harmless {
-			text += ", and would protect nothing: " + GuardKeys
-		}
-	default:
-		// Any other value, such as a file or a list, may be a restriction.
-		harmless = g.Value == "" || strings.EqualFold(g.Value, "false") || noDemand.MatchString(g.Key)
+		harmless = harmless || strings.EqualFold(now, g.Value)
+	case !has.Meets(g.Key, g.Value):
+		text += ", and would protect nothing: " + GuardKeys
 	}
 	if harmless {
 		r.notices = append(r.notices, Notice{Key: g.Key, Text: text, From: g.From})

@@ -474,7 +474,10 @@ func TestHarmlessKeys(t *testing.T) {
 		key, _, _ := strings.Cut(text[strings.LastIndex(text, "\n")+1:], "=")
 		require.Contains(t, fmt.Sprint(notices), key+": ", text)
 	}
-	for _, open := range []string{"ssl.client.auth=required", "tls.server.need.client.aut=require", "tls.keystore=/a.jks"} {
+	for _, open := range []string{
+		"ssl.client.auth=required", "tls.server.need.client.aut=require", "tls.keystore=/a.jks",
+		"tls.server.requireTLS13=true", "authenticationAllowAnonymous=false",
+	} {
 		_, _, err := onHost(protected + open)
 		require.ErrorContains(t, err, "unknown key", open)
 	}

@@ -17,11 +17,10 @@ var javaVariables = []string{"JAVA_OPT", "JAVA_OPT_EXT"}
 
 // javaKeys are the system properties whose key has another name. Those of TLS have the same.
 var javaKeys = map[string]string{
-	"rocketmq.namesrv.addr":                       nameServers,
-	"rocketmq.home.dir":                           "rocketmqHome",
-	"rocketmq.zone":                               "zoneName",
-	"tls.enable":                                  "useTLS",
-	"org.apache.rocketmq.remoting.ssl.mode":       "tls.server.mode",
+	"rocketmq.namesrv.addr": nameServers,
+	"rocketmq.home.dir":     "rocketmqHome",
+	"rocketmq.zone":         "zoneName",
+	"tls.enable":            "useTLS",
 	"rocketmq.broker.diskSpaceWarningLevelRatio":  "diskSpaceWarningLevelRatio",
 	"rocketmq.broker.diskSpaceCleanForciblyRatio": "diskSpaceCleanForciblyRatio",
 }
@@ -43,6 +42,10 @@ func (f *Flags) readJava(keys []string) {
 			key := javaKeys[property]
 			if key == "" && strings.HasPrefix(property, "tls.") {
 				key = property
+			}
+			// Apache's TLS guide has this name. Earlier releases ignored it, so it must never lower the mode.
+			if property == "org.apache.rocketmq.remoting.ssl.mode" && strings.EqualFold(value, "enforcing") {
+				key = "tls.server.mode"
 			}
 
 			switch {

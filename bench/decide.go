@@ -44,7 +44,6 @@ func (p *Plan) skipsLatency(c results.Cell, block int) bool {
 type agenda struct {
 	cells map[string]bool // by ID
 	tools map[string]bool // the cells whose makers' tool is one more side
-	duets []results.Decision
 	news  string
 }
 
@@ -70,7 +69,7 @@ func (r *matrixRun) untilDecided(ctx context.Context) error {
 		if next.news != "" {
 			r.p.Progress(Progress{Phase: PhaseRound, Block: done - 1, Detail: next.news})
 		}
-		if len(next.cells)+len(next.duets) == 0 || len(m.Order) >= least && spent()+took > r.p.Budget {
+		if len(next.cells) == 0 || len(m.Order) >= least && spent()+took > r.p.Budget {
 			return nil
 		}
 		began := spent() - r.probing
@@ -110,10 +109,6 @@ func (r *matrixRun) nextAgenda() (agenda, error) {
 			continue // the tool has failed
 		}
 		open++
-		if r.suitsDuet(d, sum) {
-			a.duets = append(a.duets, d)
-			continue
-		}
 		a.cells[d.CellA] = true
 		a.cells[d.CellB] = true
 		a.tools[d.CellA] = a.tools[d.CellA] || d.Tool != ""
@@ -151,21 +146,15 @@ func sharingRisk(d results.Decision, all []results.Decision) (n int) {
 // addRound measures an agenda.
 func (r *matrixRun) addRound(ctx context.Context, a agenda) error {
 	m := r.manifest
-	if block := len(m.Order); len(a.cells) > 0 {
-		order := rand.New(rand.NewPCG(uint64(m.Seed), uint64(block))).Perm(len(m.Cells))
-		m.Order = append(m.Order, slices.DeleteFunc(order, func(i int) bool { return !a.cells[m.Cells[i].ID()] }))
-		m.Reps = len(m.Order)
-		if err := r.store.WriteManifest(m); err != nil {
-			return err
-		}
-		if err := r.round(ctx, block, a.tools); err != nil {
-			return err
-		}
+	block := len(m.Order)
+	order := rand.New(rand.NewPCG(uint64(m.Seed), uint64(block))).Perm(len(m.Cells))
+	m.Order = append(m.Order, slices.DeleteFunc(order, func(i int) bool { return !a.cells[m.Cells[i].ID()] }))
+	m.Reps = len(m.Order)
+	if err := r.store.WriteManifest(m); err != nil {
+		return err
 	}
-	for _, d := range a.duets {
-		if err := r.duet(ctx, d); err != nil {
-			return err
-		}
+	if err := r.round(ctx, block, a.tools); err != nil {
+		return err
 	}
 	return r.store.WriteManifest(m)
 }

@@ -5,11 +5,9 @@ import (
 	"encoding/json"
 	"errors"
 	"math"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -261,36 +259,6 @@ func TestMeasuredAlone(t *testing.T) {
 			require.Less(t, m.changes, 50, "%s: turns are given up", name)
 		})
 	}
-}
-
-// A p99 that the machine makes noisy is decided in duets, which leave the figures of the rounds alone.
-func TestDuets(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := &machine{latency: func(side int, at time.Duration) time.Duration {
-			rng := rand.New(rand.NewPCG(1, uint64(at/time.Second)))
-			return time.Duration(float64(ms(1, 1.2)(side, at)) * math.Exp(3*rng.Float64()))
-		}}
-		run, verdicts := decide(t, m.question(t, 2, "200"))
-		require.Equal(t, "p99", verdicts[0].Metric)
-		require.True(t, verdicts[0].Duet)
-		require.Equal(t, "worse", verdicts[0].Verdict)
-		require.InDelta(t, 1.2, verdicts[0].Ratio, 0.02)
-		require.Equal(t, 4, run.Manifest.Reps)
-
-		// A loss in a duet ends the run, and stays on record.
-		var starts atomic.Int32
-		m.opening = func(_ int, f *fakeTarget) error {
-			if starts.Add(1) > 8 {
-				f.verify = func(*Auditor) error { return nil }
-			}
-			return nil
-		}
-		st, err := Run(t.Context(), m.question(t, 2, "200"))
-		require.ErrorContains(t, err, "in a duet: broken: messages read back")
-		manifest, err := st.Manifest()
-		require.NoError(t, err)
-		require.NotEmpty(t, manifest.Duets[0].Fault)
-	})
 }
 
 // Each side keeps or misses any percentile at a fixed rate. One stall takes more rounds, and is no miss.

@@ -20,7 +20,7 @@
 // chooses the setting of a cell. part measures a task: worker sends with the due times of pacer and the topics of chooser,
 // recorder keeps the times, collect builds the result, and steady has what retention adds. split, merge and usage spread a
 // task over machines. driver is the interface of a target, and abilities has its optional parts.
-// round measures the parts of some cells. With a budget, decide plans the rounds, pace their turns, and duet what follows them;
+// round measures the parts of some cells. With a budget, decide plans the rounds and pace their turns;
 // turn and clock let a part pause. settings keeps searches between runs.
 // durability collects the evidence for the durability class.
 // watch fetches events and profiles from the nodes, events keeps the former, and causes explains the slowest messages.

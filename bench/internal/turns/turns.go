@@ -39,30 +39,6 @@ func (s *Side) Finish() {
 // Alternate calls f for n sides, each on its own goroutine, and returns when all have returned. Each cycle of turns has
 // a new random order: with a fixed one, a machine that changes in the same rhythm would look like a difference.
 func Alternate(n int, rng *rand.Rand, f func(i int, s *Side)) {
-	conduct(n, f, func(sides []*Side) []*Side {
-		rng.Shuffle(len(sides), func(i, j int) { sides[i], sides[j] = sides[j], sides[i] })
-		return slices.DeleteFunc(sides, func(s *Side) bool {
-			s.begin <- struct{}{}
-			return s.done()
-		})
-	})
-}
-
-// Together is Alternate for sides that have their turns at the same time.
-func Together(n int, f func(i int, s *Side)) {
-	conduct(n, f, func(sides []*Side) []*Side {
-		for _, s := range sides {
-			s.begin <- struct{}{}
-		}
-		return slices.DeleteFunc(sides, (*Side).done)
-	})
-}
-
-// done waits for the end of a turn, and reports whether it was the side's last.
-func (s *Side) done() bool { return !<-s.more }
-
-// conduct repeats cycle, which gives each side a turn and returns those that want another.
-func conduct(n int, f func(i int, s *Side), cycle func([]*Side) []*Side) {
 	g := run.New(context.Background(), "turns")
 	finished := make(chan struct{})
 	var sides []*Side
@@ -76,8 +52,15 @@ func conduct(n int, f func(i int, s *Side), cycle func([]*Side) []*Side) {
 		})
 	}
 	for sides = slices.DeleteFunc(sides, (*Side).done); len(sides) > 0; {
-		sides = cycle(sides)
+		rng.Shuffle(len(sides), func(i, j int) { sides[i], sides[j] = sides[j], sides[i] })
+		sides = slices.DeleteFunc(sides, func(s *Side) bool {
+			s.begin <- struct{}{}
+			return s.done()
+		})
 	}
 	close(finished)
 	_ = g.Wait() // none fails
 }
+
+// done waits for the end of a turn, and reports whether it was the side's last.
+func (s *Side) done() bool { return !<-s.more }

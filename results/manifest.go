@@ -42,6 +42,9 @@ type Manifest struct {
 	BudgetS float64 `json:"budget_s,omitempty"`
 	Duets   []Duet  `json:"duets,omitempty"`
 
+	// Floors may have several rounds of the same load.
+	Floors []Floor `json:"floors,omitempty"`
+
 	// Modes describes the replication modes of Cells that are not built in, so that any rmqbench can report on them.
 	Modes []modes.Mode `json:"modes,omitempty"`
 

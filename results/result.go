@@ -18,6 +18,8 @@ type Rep struct {
 	Open   *Result `json:"open,omitempty"`
 	// Loads has the search for the highest rate that keeps the objective of the cell. Open is the last of them.
 	Loads []TriedLoad `json:"loads,omitempty"`
+	// Curve has further loads beside that of Open, lowest first, in some rounds of a matrix.
+	Curve []LoadPoint `json:"curve,omitempty"`
 	// ClosedOnly marks a round that was added to decide on throughput, and has no open part.
 	ClosedOnly bool `json:"closed_only,omitempty"`
 }
@@ -96,7 +98,7 @@ type Load struct {
 	Mode      Part    `json:"mode"`
 	Arrival   string  `json:"arrival,omitempty"`
 	RatePerS  float64 `json:"rate_per_s,omitempty"` // the schedule of an open loop, msg/s
-	RateFrom  string  `json:"rate_from,omitempty"`  // "given", "50% of closed"
+	RateFrom  string  `json:"rate_from,omitempty"`  // "given", "50% of closed", RateEqual
 	Producers int     `json:"producers"`
 	Window    int     `json:"window"`
 	// Outstanding is the most messages that can be in flight: producers × window.

@@ -459,13 +459,13 @@ func (p *partRun) deviceShares(res *results.Resources, first, last *snapshot) {
 }
 
 // generatorCPU returns the seconds spent building and recording messages, scaled from the measured phase to the span
-// that the other counters cover. In an open loop this is the CPU time of the locked threads less the time inside
-// Send; in a closed one, the time outside Send and outside waiting. It returns nil for a closed loop against the null
+// that the other counters cover. This is the CPU time of a locked thread less the time inside
+// Send, or else the time outside Send and outside waiting. It returns nil for a closed loop against the null
 // driver: nothing else runs there, so there is nothing to separate.
 func (p *partRun) generatorCPU(span float64) *float64 {
 	var ns float64
 	for _, w := range p.workers {
-		if w.paced {
+		if w.ownThread() {
 			if w.cpuNs == 0 {
 				return nil
 			}

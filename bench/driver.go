@@ -175,11 +175,16 @@ func (o *Op) Complete() {
 	o.owner.push(o)
 }
 
+// PollWith has the worker of ops call poll whenever it waits, so that a [Sender] needs no goroutine for responses. poll
+// completes the messages that have one. If none has, it may wait for one, but no longer than until. Call PollWith within Session.Sender.
+func PollWith(ops []*Op, poll func(until time.Time)) { ops[0].owner.poll = poll }
+
 // inbox takes completions from any goroutine and gives them to one worker in batches: a stack
 // that is linked through the messages and taken whole. The padding keeps head and idle on cache lines of their own.
 type inbox struct {
 	clock *clock
-	_     [56]byte
+	poll  func(until time.Time) // see PollWith; may be nil
+	_     [48]byte
 	head  atomic.Pointer[Op]
 	_     [56]byte
 	idle  atomic.Bool // the worker is in wait
@@ -229,6 +234,11 @@ func (b *inbox) take() *Op {
 
 // wait returns when a message has completed or parkCheck has passed. It reuses the timer t. Only the worker may call it.
 func (b *inbox) wait(t *time.Timer) {
+	if b.poll != nil {
+		b.pollUntil(b.clock.now() + int64(parkCheck))
+		return
+	}
+
 	// Set idle before checking head. The other way round, a push in between would wake nobody.
 	b.idle.Store(true)
 	if b.head.Load() != nil && b.idle.CompareAndSwap(true, false) {
@@ -244,4 +254,14 @@ func (b *inbox) wait(t *time.Timer) {
 		}
 	}
 	t.Stop()
+}
+
+// pollUntil lets the sender read, if it polls. Unless a message has completed, that may last until a time of the clock.
+func (b *inbox) pollUntil(at int64) {
+	if b.head.Load() != nil {
+		at = 0
+	}
+	if b.poll != nil {
+		b.poll(b.clock.origin.Add(time.Duration(at + b.clock.skipped())))
+	}
 }

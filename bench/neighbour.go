@@ -3,10 +3,8 @@ package bench
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"rmq/internal/factor"
-	"rmq/internal/host"
 	"rmq/internal/lab/ledger"
 	"rmq/message"
 	"rmq/results"
@@ -14,9 +12,6 @@ import (
 
 // neighbourBytes is the size of a modest producer's bodies, whatever the bulk job sends.
 const neighbourBytes = 1024
-
-// doze waits for the next due time in one piece. The short steps of nanosleep would take CPU from the bulk job.
-func doze(d time.Duration) { host.Nanosleep(min(d, parkCheck)) }
 
 // validateNeighbour checks the factor neighbour.
 func (w *Workload) validateNeighbour(complain func(format string, args ...any)) {

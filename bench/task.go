@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmq/bench/internal/turns"
+	"rmq/internal/host"
 	"rmq/internal/sendtime"
 	"rmq/results"
 )
@@ -69,8 +70,11 @@ func (t Task) Run(ctx context.Context, d Driver, dir string, h Hooks) (*Outcome,
 		p.report = func(Progress) {}
 	}
 	if p.sleep == nil {
-		p.sleep = nanosleep
-		p.doze = doze
+		// Short steps would take CPU from servers, and from the bulk job beside a modest producer.
+		p.sleep, p.doze = host.Nanosleep, host.Nanosleep
+		if !t.Workload.Cell.Networked() {
+			p.sleep = nanosleep
+		}
 	}
 	elsewhere := t.Workload.Cell.Extra["target"] != "" // dir is not on the disk of the target
 	out, err := p.do(ctx)

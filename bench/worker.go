@@ -19,7 +19,6 @@ const (
 	maxVector   = 256                   // messages handed over in one call
 	maxSleep    = 50 * time.Microsecond // between checks of the schedule, see nanosleep
 	parkCheck   = 20 * time.Millisecond // how long a worker of a closed loop waits before it checks the clock
-	drainSleep  = 200 * time.Microsecond
 	outrunCheck = time.Millisecond
 
 	sampledSends = 16 // the CPU time of Send is measured for one vector in this many
@@ -289,7 +288,7 @@ func (w *worker) flush(began int64) {
 	made := w.clock.now()
 	w.makeNs += made - began
 	w.inFlight += len(w.vector)
-	if w.paced && w.sends%sampledSends == 0 {
+	if w.ownThread() && w.sends%sampledSends == 0 {
 		cpu := threadCPU()
 		w.sender.Send(w.vector)
 		w.sendCPU += sampledSends * (threadCPU() - cpu)
@@ -433,7 +432,7 @@ func (w *worker) keepInFlight(ctx context.Context, timer *time.Timer, end int64)
 		if w.outruns != nil && began-checked >= int64(outrunCheck) {
 			if w.outruns() {
 				w.rec.tick(w.clock.now())
-				time.Sleep(outrunCheck)
+				w.hold(outrunCheck)
 				continue
 			}
 			checked = began
@@ -450,14 +449,51 @@ func (w *worker) keepInFlight(ctx context.Context, timer *time.Timer, end int64)
 			w.build(o, began)
 		}
 		w.flush(began)
+		if len(w.free) > 0 || w.in.head.Load() != nil {
+			w.in.pollUntil(0) // the next pass does not wait, and so would not read
+		}
+	}
+}
+
+// hold keeps a closed loop from sending for at most d.
+func (w *worker) hold(d time.Duration) {
+	if w.in.poll != nil {
+		w.in.pollUntil(w.clock.now() + int64(d))
+	} else {
+		time.Sleep(d)
+	}
+}
+
+// ownThread reports whether the worker sleeps between due times. It then locks its thread, so that sleeps are exact.
+func (w *worker) ownThread() bool { return w.paced && w.in.poll == nil }
+
+// awaitDue returns when an open loop may have more to do: at the next due time, or with a slot for a message that waits.
+func (w *worker) awaitDue(end int64) {
+	now := w.clock.now()
+	at := min(w.nextDue, end, now+int64(parkCheck))
+	if at > now {
+		at = max(at, now+int64(w.minSleep))
+	}
+	switch waits := w.n < w.seen; {
+	case waits && len(w.free) > 0:
+		w.in.pollUntil(now)
+	case w.in.poll != nil:
+		w.in.pollUntil(at)
+	case at <= now:
+	case waits:
+		w.sleep(min(time.Duration(at-now), maxSleep))
+	default:
+		w.sleep(time.Duration(at - now))
 	}
 }
 
 // runOpen sends messages as they fall due, regardless of completions, until the window ends. Then it waits for those
-// that are due and not acknowledged. It locks its thread, so that sleeps are short and exact.
+// that are due and not acknowledged.
 func (w *worker) runOpen(ctx context.Context) error {
-	runtime.LockOSThread() // never unlocked: the thread ends with its timer slack
-	host.ExactTimers()
+	if w.ownThread() {
+		runtime.LockOSThread() // never unlocked: the thread ends with its timer slack
+		host.ExactTimers()
+	}
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 
@@ -478,14 +514,8 @@ func (w *worker) runOpen(ctx context.Context) error {
 		w.markDue(now)
 		w.drain()
 		w.rec.tick(now)
-		if w.sendDue(now) {
-			continue // time has passed: look again before sleeping
-		}
-
-		wakeAt := min(w.nextDue, t1)
-		if d := time.Duration(wakeAt - w.clock.now()); d > 0 {
-			w.sleep(max(d, w.minSleep))
-		}
+		w.sendDue(now)
+		w.awaitDue(t1)
 	}
 	if started >= 0 {
 		w.cpuNs = max(0, threadCPU()-w.sendCPU-cpu0)
@@ -499,16 +529,18 @@ func (w *worker) runOpen(ctx context.Context) error {
 		}
 		if w.drain() == 0 && len(w.free) == 0 {
 			w.rec.tick(w.clock.now())
-			w.sleep(drainSleep)
+			w.in.wait(timer)
 			continue
 		}
 		w.sendDue(w.clock.now())
+		w.in.pollUntil(0)
 	}
 	w.finish(ctx, timer)
 	return w.result(ctx)
 }
 
-// nanosleep waits on the thread of the caller, at most maxSleep.
+// nanosleep waits on the thread of the caller, at most maxSleep. A core that has idled for longer takes more time to wake than
+// a log in this process takes for a message.
 func nanosleep(d time.Duration) { host.Nanosleep(min(d, maxSleep)) }
 
 // passDue moves on to the next message that will fall due.
@@ -536,32 +568,29 @@ func (w *worker) markDue(now int64) {
 	}
 }
 
-// sendDue sends due messages as far as slots are free, at most one vector, and reports whether it
-// sent any. A message that has to wait is counted as delayed once.
-func (w *worker) sendDue(now int64) bool {
+// sendDue sends due messages as far as slots are free, at most one vector. A message that has to wait is counted as delayed once.
+func (w *worker) sendDue(now int64) {
 	if w.n >= w.seen {
-		return false
+		return
 	}
-	if len(w.free) > 0 {
-		w.msg.BornTimestamp = time.Now().UnixMilli()
-		for w.n < w.seen && w.canBuild() {
-			o := w.takeFree()
-			w.build(o, now)
-		}
-		w.flush(now)
-		w.behind = w.n < w.seen
-		return true
+	w.msg.BornTimestamp = time.Now().UnixMilli()
+	for w.n < w.seen && w.canBuild() {
+		o := w.takeFree()
+		w.build(o, now)
+	}
+	w.flush(now)
+	if w.behind = w.n < w.seen; !w.behind || len(w.free) > 0 || w.drain() > 0 {
+		return
 	}
 
-	w.behind = true
 	firstMeasured := w.seen - w.rec.counts.Due
 	w.rec.counts.Delayed += w.seen - max(w.delayed, w.n, firstMeasured)
 	w.delayed = w.seen
-	return false
 }
 
 // awaitInFlight waits for the messages in flight, at most until limit.
 func (w *worker) awaitInFlight(ctx context.Context, timer *time.Timer, limit int64) {
+	w.in.pollUntil(0)
 	w.drain()
 	for w.inFlight > 0 && w.clock.now() < limit && ctx.Err() == nil {
 		w.rec.tick(w.clock.now())
@@ -667,6 +696,11 @@ func mergeRecorders(ws []*worker) *recorder {
 			}
 		}
 		all.done = mergeIntervals(all.done, r.done)
+	}
+	// Late acknowledgements of the warm-up make up for those that come after the end, but for no more.
+	if due := all.counts.Due; all.open && all.inWindow > due {
+		all.bodyBytes = int64(float64(all.bodyBytes) * float64(due) / float64(all.inWindow))
+		all.inWindow = due
 	}
 	all.counts.Sent = all.counts.Acked + all.counts.FailedTotal() + all.counts.Unfinished
 	if all.win.closed.Load() != neverEnds {

@@ -34,3 +34,14 @@ func TestFinishRecordsUnansweredAfterStall(t *testing.T) {
 		require.EqualValues(t, 1, w.rec.resp.TotalCount())
 	})
 }
+
+// Proves that a target which works off its warm-up in the measured phase does not get more than the offered rate.
+func TestLateWarmupAddsNoThroughput(t *testing.T) {
+	win := newWindow(second, second)
+	w := &worker{win: win, rec: newRecorder(true, win, 0)}
+	w.rec.counts.Due = 10
+	for due := int64(0); due < 2*second; due += second / 10 {
+		w.rec.add(&Op{due: due, sent: due, acked: max(due, second)}, 0)
+	}
+	require.EqualValues(t, 10, mergeRecorders([]*worker{w}).inWindow)
+}

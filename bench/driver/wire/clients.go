@@ -200,6 +200,10 @@ func (n *clients) answered(op *bench.Op, size int64, err error) {
 
 // closeClients ends all clients at once. A second call does nothing.
 func (s *session) closeClients() error {
+	for _, n := range s.encoders {
+		n.close()
+	}
+	s.encoders = nil
 	all := s.clients
 	s.clients = nil
 	return closeClients(all)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -132,21 +133,24 @@ func closeConns(conns []*remoting.Conn) {
 	}
 }
 
-// follow waits for a leader and connects this sender to it. If there is no leader, or it cannot be reached, the
-// connections stay and the messages fail.
+// follow waits for a leader once a request has failed, and connects this sender to it. If there is no leader, or it cannot
+// be reached, the connections stay and the messages fail.
 func (n *sender) follow() {
+	if !n.s.lead.lost(n.route) {
+		return
+	}
 	addr, route, err := n.s.leader(n.s.ctx)
 	if err != nil {
 		return
 	}
-	conns, err := n.s.redial(n.s.ctx, addr, n.conns)
-	if err != nil {
-		return
+	n.sockets.Poll(time.Time{}) // for the responses that have come meanwhile
+	if slices.ContainsFunc(n.links, func(l *link) bool { return l.Err() != nil || l.addr != addr }) {
+		links, err := n.dial(n.s.ctx, len(n.links), func(int) string { return addr })
+		if err != nil {
+			return
+		}
+		closeLinks(n.links)
+		n.links = links
 	}
-	if old := n.conns; old[0] != conns[0] {
-		// Requests in flight on the old connections end with an unknown outcome.
-		defer closeConns(old)
-	}
-	n.conns = conns
 	n.route = route
 }

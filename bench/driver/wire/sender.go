@@ -5,38 +5,48 @@ import (
 	"fmt"
 	"time"
 
+	"rmq/auth"
 	"rmq/bench"
+	"rmq/bench/internal/sockets"
 	"rmq/internal/sendtime"
 	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 
-// slot is the driver's side of one message in flight. The first slot of a batch carries the others.
+// slot is the driver's side of one message in flight. The first slot of a batch stands for the request.
 type slot struct {
-	n     *sender
-	op    *bench.Op
-	size  int64 // its approximate bytes in the log
-	route int64 // the route that it took; see lead
-	head  protocol.SendHeader
-	topic []byte
-	props []byte
-	body  []byte // of the message, or an item of a batch
-	call  remoting.Call
-	way   *sendtime.Way // of its connection; nil if the broker is not rmq
+	op   *bench.Op
+	size int64 // its approximate bytes in the log
+	next *slot // of its batch
 
-	batch []*slot // with this one in front; nil when it goes alone
+	link   *link // nil unless a response is due
+	opaque int32
+	sent   time.Time
 }
 
-// sender sends the messages of one worker over its connections in turn. It implements [bench.Sender].
+// sender sends the messages of one worker over its connections in turn. It implements [bench.Sender], and reads the responses
+// when the worker polls.
 type sender struct {
-	s     *session
-	slots []slot
-	route int64            // the route on which conns were made
-	conns []*remoting.Conn // for each lane, one to every master
-	turn  rotation
-	batch int   // messages a request
-	next  int64 // number of the worker's next message
+	s       *session
+	sockets *sockets.Set
+	signer  *auth.Signer // may be nil
+	slots   []slot
+	route   int64   // the route on which links were made; see lead
+	links   []*link // for each lane, one to every master
+	filled  []*link // those with requests that Send has yet to flush
+	turn    rotation
+	batch   int64     // messages a request
+	next    int64     // number of the worker's next message
+	now     time.Time // of the current vector; zero between vectors
+	expired time.Time // when requests were last checked for their timeout
+
+	// The request that is being built:
+	head        protocol.SendHeader
+	first, last *slot
+	items       []byte // of a batch
+
+	response protocol.Command
 }
 
 var (
@@ -102,62 +112,108 @@ func (s *session) connect(ctx context.Context, ops []*bench.Op, how shape) (benc
 
 // newSender connects a sender that encodes requests itself.
 func (s *session) newSender(ctx context.Context, ops []*bench.Op, how shape) (*sender, error) {
+	set, err := sockets.NewSet()
+	if err != nil {
+		return nil, err
+	}
 	n := &sender{
-		s:     s,
-		slots: make([]slot, len(ops)),
-		batch: how.batch,
-		turn:  rotation{masters: len(s.cluster.brokers)},
+		s:       s,
+		sockets: set,
+		slots:   make([]slot, len(ops)),
+		route:   s.lead.route.Load(),
+		batch:   int64(how.batch),
+		turn:    rotation{masters: len(s.cluster.brokers)},
+		head: protocol.SendHeader{
+			ProducerGroup:         producerGroup,
+			DefaultTopic:          templateTopic,
+			DefaultTopicQueueNums: 4,
+			Batch:                 how.batch > 1,
+		},
 	}
-	for i := range how.lanes * n.turn.masters {
-		conn, err := s.client.Dial(ctx, s.broker(i))
-		if err != nil {
-			return nil, err
-		}
-		s.timeSends(conn)
-		n.conns = append(n.conns, conn)
+	s.encoders = append(s.encoders, n)
+	if s.driver.Credentials.AccessKey != "" {
+		n.signer = auth.NewSigner(s.driver.Credentials)
 	}
-	n.route = s.lead.route.Load()
-
 	for i, op := range ops {
-		sl := &n.slots[i]
-		sl.n = n
-		sl.op = op
-		sl.call.Build = sl.build
-		sl.call.Done = sl.done
-		if n.batch > 1 {
-			sl.batch = make([]*slot, 0, n.batch)
-		}
+		n.slots[i] = slot{op: op, opaque: int32(i)}
 	}
-	return n, nil
+	bench.PollWith(ops, n.poll)
+	n.links, err = n.dial(ctx, how.lanes*n.turn.masters, s.broker)
+	return n, err
 }
 
-func (n *sender) Encode(op *bench.Op, m *message.Message) (int, error) {
+// close fails the messages in flight.
+func (n *sender) close() {
+	closeLinks(n.links)
+	n.sockets.Close()
+}
+
+func (n *sender) Encode(op *bench.Op, m *message.Message) (_ int, err error) {
 	sl := &n.slots[op.Slot]
-	sl.topic = append(sl.topic[:0], m.Topic...)
-	sl.head = protocol.SendHeader{
-		ProducerGroup:         producerGroup,
-		Topic:                 sl.topic,
-		DefaultTopic:          templateTopic,
-		DefaultTopicQueueNums: 4,
-		QueueID:               m.QueueID,
-		SysFlag:               int32(m.SysFlag),
-		BornMillis:            m.BornTimestamp,
-		Flag:                  m.Flag,
-		Batch:                 n.batch > 1,
-	}
-	if n.batch > 1 {
-		var err error
-		sl.body, err = message.AppendBatchItem(sl.body[:0], m.Flag, m.Body, m.Properties)
-		if err != nil {
+	sl.size = recordBytes(m)
+	sl.next = nil
+	body := m.Body
+	if n.head.Batch {
+		if body, err = message.AppendBatchItem(n.items, m.Flag, m.Body, m.Properties); err != nil {
 			return 0, err
 		}
+		n.items = body
 	} else {
-		sl.props = append(sl.props[:0], m.Properties...)
-		sl.head.Properties = sl.props
-		sl.body = append(sl.body[:0], m.Body...)
+		n.head.Properties = m.Properties
 	}
-	sl.size = recordBytes(m)
+
+	if n.first == nil {
+		n.first = sl
+		n.head.Topic = append(n.head.Topic[:0], m.Topic...)
+		n.head.QueueID = m.QueueID
+		n.head.SysFlag = int32(m.SysFlag)
+		n.head.BornMillis = m.BornTimestamp
+		n.head.Flag = m.Flag
+	} else {
+		n.last.next = sl
+	}
+	n.last = sl
+	if n.next++; n.next%n.batch == 0 {
+		n.endRequest(body) // the next run of messages belongs to the next connection
+	}
 	return int(sl.size), nil
+}
+
+// endRequest appends the request that is being built to the output of its connection.
+func (n *sender) endRequest(body []byte) {
+	sl := n.first
+	n.first = nil
+	n.items = n.items[:0]
+	lane := (n.next - 1) / n.batch
+	if n.s.cell.BySlot {
+		lane = int64(sl.op.Lane)
+	}
+	lanes := int64(len(n.links) / n.turn.masters)
+	l := n.links[int(lane%lanes)*n.turn.masters+n.turn.next()]
+
+	// The opaque names the slot, and differs from that of an earlier request whose response may still come.
+	if sl.opaque += int32(len(n.slots)); sl.opaque >= timingOpaque {
+		sl.opaque %= int32(len(n.slots))
+	}
+	code := protocol.RequestSendMessageV2
+	if n.head.Batch {
+		code = protocol.RequestSendBatchMessage
+	}
+	from := len(l.Out)
+	l.Out = append(protocol.AppendSendRequest(l.Out, code, sl.opaque, 0, n.s.serialize, &n.head, len(body)), body...)
+	if err := l.seal(from); err != nil {
+		n.finish(sl, nil, err)
+		return
+	}
+
+	if n.now.IsZero() {
+		n.now = time.Now()
+	}
+	sl.link = l
+	sl.sent = n.now
+	if from == 0 {
+		n.filled = append(n.filled, l)
+	}
 }
 
 // recordBytes estimates the size of a message in the log, with the properties that a broker adds.
@@ -166,90 +222,56 @@ func recordBytes(m *message.Message) int64 {
 	return int64(message.MinRecordBytes + len(m.Body) + len(m.Topic) + len(m.Properties) + added)
 }
 
-func (n *sender) Send(ops []*bench.Op) {
-	if n.s.lead.lost(n.route) {
-		n.follow()
+func (n *sender) Send([]*bench.Op) {
+	if n.first != nil {
+		n.endRequest(n.items)
 	}
+	for _, l := range n.filled {
+		l.Flush()
+	}
+	n.filled = n.filled[:0]
+	n.now = time.Time{}
+	n.follow()
+}
 
-	run := int64(n.batch)
-	lanes := len(n.conns) / n.turn.masters
-	for i := 0; i < len(ops); {
-		lane := int(n.next / run % int64(lanes))
-		if n.s.cell.BySlot {
-			lane = ops[i].Lane % lanes
-		}
-		conn := n.conns[lane*n.turn.masters+n.turn.next()]
+// poll completes the messages that have a response; see [bench.PollWith].
+func (n *sender) poll(until time.Time) {
+	n.sockets.Poll(until)
+	if until.Sub(n.expired) > time.Second {
+		n.expire(time.Now())
+	}
+	n.follow()
+}
 
-		// A request ends with the current run of messages, because the next run belongs to the next connection.
-		leftInRun := run - n.next%run
-		count := int(min(leftInRun, int64(len(ops)-i)))
-		first := &n.slots[ops[i].Slot]
-		if run > 1 {
-			first.batch = first.batch[:0]
-			for _, op := range ops[i : i+count] {
-				first.batch = append(first.batch, &n.slots[op.Slot])
-			}
+// expire fails the requests that have waited for sendTimeout.
+func (n *sender) expire(now time.Time) {
+	n.expired = now
+	for i := range n.slots {
+		switch sl := &n.slots[i]; {
+		case sl.link == nil || now.Sub(sl.sent) < sendTimeout:
+		case sl.link.Unsent() > 0:
+			sl.link.Close(remoting.ErrSlowPeer) // more requests would only take memory
+		default:
+			n.finish(sl, nil, remoting.ErrTimeout)
 		}
-
-		first.route = n.route
-		first.way = n.s.timeSends(conn)
-		if err := conn.Start(&first.call); err != nil {
-			first.finish(nil, err)
-		}
-		n.next += int64(count)
-		i += count
 	}
 }
 
-// build appends the request. It runs under the lock of the connection.
-func (sl *slot) build(dst []byte, opaque int32) []byte {
-	serialize := sl.n.s.serialize
-	if len(sl.batch) == 0 {
-		dst = protocol.AppendSendRequest(dst, protocol.RequestSendMessageV2, opaque, 0, serialize, &sl.head, len(sl.body))
-		return append(dst, sl.body...)
+// finish completes the messages of a request. timing may be nil.
+func (n *sender) finish(sl *slot, timing *sendtime.Timing, err error) {
+	if err != nil && n.s.follows() {
+		n.s.lead.lose(n.route)
 	}
-
-	bytes := 0
-	for _, b := range sl.batch {
-		bytes += len(b.body)
+	l := sl.link
+	sl.link = nil
+	for ; sl != nil; sl = sl.next {
+		if timing == nil {
+			n.s.complete(sl.op, sl.size, err)
+			continue
+		}
+		n.s.count(sl.size)
+		sl.op.CompleteTimed(timing, &l.way)
 	}
-	dst = protocol.AppendSendRequest(dst, protocol.RequestSendBatchMessage, opaque, 0, serialize, &sl.head, bytes)
-	for _, b := range sl.batch {
-		dst = append(dst, b.body...)
-	}
-	return dst
-}
-
-// done handles the response to the request.
-func (sl *slot) done(call *remoting.Call) {
-	err := call.Err
-	if err == nil && call.Response.Code != int32(protocol.ResponseSuccess) {
-		err = call.Response.Err()
-	}
-	var timing sendtime.Timing
-	if err == nil && sl.way != nil && timing.Parse(call.Response.Body) {
-		sl.finish(&timing, nil)
-		return
-	}
-	sl.finish(nil, err)
-}
-
-// finish completes the message, or all of its batch. timing may be nil.
-func (sl *slot) finish(timing *sendtime.Timing, err error) {
-	if err != nil && sl.n.s.follows() {
-		sl.n.s.lead.lose(sl.route)
-	}
-	if len(sl.batch) == 0 {
-		sl.complete(timing, err)
-		return
-	}
-	rest := sl.batch[1:]
-	for _, b := range rest {
-		b.way = sl.way
-		b.complete(timing, err)
-	}
-	// The first slot completes last, because that hands sl.batch back to the worker.
-	sl.complete(timing, err)
 }
 
 // complete counts one message of size bytes and hands it back to its worker.
@@ -268,13 +290,4 @@ func (s *session) count(size int64) {
 	s.acked.Add(1)
 	s.bytes.Add(size)
 	s.guard.Done(size)
-}
-
-func (sl *slot) complete(timing *sendtime.Timing, err error) {
-	if timing == nil {
-		sl.n.s.complete(sl.op, sl.size, err)
-		return
-	}
-	sl.n.s.count(sl.size)
-	sl.op.CompleteTimed(timing, sl.way)
 }

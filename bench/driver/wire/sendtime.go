@@ -16,28 +16,6 @@ func (s *session) mayTime() bool {
 	return s.stored && !s.cluster.stock
 }
 
-// timeSends asks for the timing of each send on a connection, once. An earlier release rejects that, as does a broker
-// whose user lacks the right: their responses then have no timing.
-func (s *session) timeSends(conn *remoting.Conn) *sendtime.Way {
-	if way, ok := conn.State().(*sendtime.Way); ok || !s.mayTime() {
-		return way
-	}
-	way := &sendtime.Way{} // owned by the reader of the connection
-	conn.SetState(way)
-	left := sendtime.Now()
-	// If the connection has closed, its sends report that.
-	_ = conn.Start(&remoting.Call{
-		Request: protocol.NewRequest(protocol.RequestTimeSends),
-		Done: func(call *remoting.Call) {
-			var t sendtime.Timing
-			if call.Err == nil && t.Parse(call.Response.Body) {
-				way.Waited(left, t.Began) // the first trip, which no send has delayed
-			}
-		},
-	})
-	return way
-}
-
 // watchedNode is a broker whose events are fetched.
 type watchedNode struct {
 	name, addr string

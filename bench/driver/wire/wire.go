@@ -216,6 +216,7 @@ type session struct {
 	bytes     atomic.Int64      // of log that they took
 	senders   int               // made so far
 	clients   []*product.Client // of all workers; empty where the driver encodes requests itself
+	encoders  []*sender         // the senders that do
 
 	ports      []string       // addresses for gRPC
 	guard      *running.Guard // nil unless the cluster may hold messages of others

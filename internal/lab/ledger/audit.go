@@ -144,11 +144,55 @@ func (a *Auditor) Outcome() *results.Verify {
 		Note:       q.Note(),
 	}
 
+	a.count(v, 0, len(q.once))
+
+	// Messages that retention has removed are not held against the store.
+	v.Unread = max(v.Unread, a.unread.Load())
+	v.Expired = min(v.Unread, a.expired.Load())
+	v.Unread -= v.Expired
+	return v
+}
+
+// Align rounds the number of a message up to one at which Outcomes can divide.
+func Align(n int64) int64 { return (n + 63) &^ 63 }
+
+// Outcomes divides the outcome before some aligned numbers, lowest first. The last part gets the faults that have no number.
+func (a *Auditor) Outcomes(before []int64) (parts []*results.Verify) {
+	rest := a.Outcome()
+	from := 0
+	for _, n := range before {
+		to := int(n >> 6)
+		v := &results.Verify{NoScan: rest.NoScan}
+		a.count(v, from, to)
+		for ; from < to; from++ {
+			v.ByQueue += int64(bits.OnesCount64(a.byQueue.once[from].Load()))
+			v.ByScan += int64(bits.OnesCount64(a.byScan.once[from].Load()))
+		}
+		v.Expired = min(v.Unread, rest.Expired) // retention takes the oldest
+		v.Unread -= v.Expired
+		if !v.OK() {
+			v.Note = rest.Note
+		}
+		parts = append(parts, v)
+
+		rest.Acked -= v.Acked
+		rest.ByQueue -= v.ByQueue
+		rest.ByScan -= v.ByScan
+		rest.Lost -= v.Lost
+		rest.Unread -= v.Unread
+		rest.Expired -= v.Expired
+		rest.Unacked -= v.Unacked
+	}
+	return append(parts, rest)
+}
+
+// count adds the fates of the messages in some words of the sets to v.
+func (a *Auditor) count(v *results.Verify, from, to int) {
 	whole := a.noScan == "" && !a.cut
-	for i := range q.once {
+	for i := from; i < to; i++ {
 		acked := a.books.Acked.word(i)
-		inQueue := q.once[i].Load()
-		inLog := s.once[i].Load()
+		inQueue := a.byQueue.once[i].Load()
+		inLog := a.byScan.once[i].Load()
 		if !whole {
 			// The queues may have messages that the scan did not reach.
 			inLog |= inQueue
@@ -163,10 +207,4 @@ func (a *Auditor) Outcome() *results.Verify {
 		v.Unread += int64(bits.OnesCount64(acked & inLog &^ inQueue))
 		v.Unacked += int64(bits.OnesCount64((inQueue | inLog) &^ acked))
 	}
-
-	// Messages that retention has removed are not held against the store.
-	v.Unread = max(v.Unread, a.unread.Load())
-	v.Expired = min(v.Unread, a.expired.Load())
-	v.Unread -= v.Expired
-	return v
 }

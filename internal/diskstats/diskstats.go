@@ -13,7 +13,10 @@ import (
 type Device struct{ Major, Minor uint32 }
 
 // Counts are counters since boot; nil where the kernel keeps none.
-type Counts struct{ ReadBytes, WriteBytes, Writes, Flushes *int64 }
+type Counts struct {
+	ReadBytes, WriteBytes, Writes, Flushes *int64
+	DiscardBytes                           int64
+}
 
 // String is MAJOR:MINOR, the name of the device in sysfs.
 func (d Device) String() string {
@@ -40,9 +43,10 @@ func (d Device) readFrom(proc string) Counts {
 			continue
 		}
 		c := Counts{
-			ReadBytes:  new(int64(s.ReadSectors) * procfs.SectorSize),
-			WriteBytes: new(int64(s.WriteSectors) * procfs.SectorSize),
-			Writes:     new(int64(s.WriteIOs)),
+			ReadBytes:    new(int64(s.ReadSectors) * procfs.SectorSize),
+			WriteBytes:   new(int64(s.WriteSectors) * procfs.SectorSize),
+			Writes:       new(int64(s.WriteIOs)),
+			DiscardBytes: int64(s.DiscardSectors) * procfs.SectorSize,
 		}
 		if s.IoStatsCount >= fieldsWithFlushes {
 			c.Flushes = new(int64(s.FlushRequestsCompleted))

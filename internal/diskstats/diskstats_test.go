@@ -19,9 +19,9 @@ func TestRead(t *testing.T) {
 	proc := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(proc, "diskstats"), []byte(text), 0o600))
 	for d, want := range map[Device]Counts{
-		{254, 0}: {new(int64(200 * 512)), new(int64(600 * 512)), new(int64(400)), new(int64(1500))},
+		{254, 0}: {new(int64(200 * 512)), new(int64(600 * 512)), new(int64(400)), new(int64(1500)), 13 * 512},
 		{254, 1}: {},
-		{8, 16}:  {new(int64(3 * 512)), new(int64(7 * 512)), new(int64(5)), nil},
+		{8, 16}:  {new(int64(3 * 512)), new(int64(7 * 512)), new(int64(5)), nil, 0},
 		{9, 9}:   {},
 		{}:       {},
 	} {

@@ -38,7 +38,7 @@ type DriverAbilities struct {
 }
 
 // SessionAbilities declares the optional features of a [Session]. A session returns them from a method Abilities,
-// which is called once, after Open. The zero value is a single node with one lane.
+// which is called after Open and after each Next. The zero value is a single node with one lane.
 type SessionAbilities struct {
 	// Lanes counts the paths that a sender uses in turn: message n of a worker takes lane n / Run % Lanes. Only the
 	// messages of one lane are stored in the order in which they were sent. For both fields, 0 counts as 1.
@@ -58,6 +58,10 @@ type SessionAbilities struct {
 	Neighbour func(ops []*Op) (Sender, error)
 	// NeighbourReorders is Reorders for that sender alone.
 	NeighbourReorders bool
+
+	// Next ends the senders, all of whose messages have completed, and prepares for another load with the Workers and BySlot of c.
+	// Verify follows only the last load. nil: each load needs a session of its own.
+	Next func(c Config) error
 
 	// Consume starts the consumers, at the beginning of every queue. nil: they cannot begin later than the load.
 	Consume func(ctx context.Context) error

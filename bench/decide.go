@@ -19,13 +19,16 @@ const PhaseRound = "round"
 const LongestInTurns = 2 * time.Second
 
 const (
-	spreadRounds = 3       // of every cell and part, also of those that no verdict needs
-	maxSides     = 4       // that run at once; an idle raft group takes a twelfth of a core from the others
-	leastMemory  = 6 << 30 // bytes that must be available for one more side beside a rival
+	spreadRounds = 3 // the default of Plan.Reps
+	// These bound what runs at once; an idle raft group takes a twelfth of a core from the others.
+	maxSides    = 8
+	maxNodes    = 16
+	maxRivals   = 4       // sides, in a run with other systems
+	leastMemory = 6 << 30 // bytes that must be available for one more side beside a rival
 )
 
 // plainRounds returns the number of rounds that measure the whole matrix.
-func (p *Plan) plainRounds() int { return max(p.Reps, spreadRounds) }
+func (p *Plan) plainRounds() int { return max(p.Reps, verdict.FirstLook) }
 
 // skipsLatency reports whether a block leaves out the open part at a share of full speed, which no verdict needs.
 // Rounds with rivals are long, so they have the default one only in the third round, when the JVMs are warm, and in the
@@ -50,10 +53,8 @@ type agenda struct {
 // untilDecided adds rounds until every question is decided or the budget is spent.
 func (r *matrixRun) untilDecided(ctx context.Context) error {
 	m := r.manifest
-	if last := len(m.Order) - 1; last >= 0 { // a resumed run may have stopped within it
-		if err := r.round(ctx, last, nil); err != nil {
-			return err
-		}
+	if err := r.fixedRounds(ctx); err != nil {
+		return err
 	}
 	spent := func() time.Duration { return time.Since(r.began) - r.preparing }
 	least := r.p.Reps
@@ -162,30 +163,78 @@ func (r *matrixRun) addRound(ctx context.Context, a agenda) error {
 // round measures one block, question by question, and some tools beside their systems.
 func (r *matrixRun) round(ctx context.Context, block int, tools map[string]bool) error {
 	r.full = map[string]float64{}
-	for _, group := range r.p.groups(r.manifest.Order[block]) {
+	order := r.manifest.Order[block]
+	err := r.endLives(ctx, func(l *life) bool {
+		return !slices.ContainsFunc(order, func(i int) bool { return r.lives[r.p.Cells[i].ID()] == l })
+	})
+	if err != nil {
+		return err
+	}
+
+	var waiting [][]*side // for the throughputs that decide their offered load
+	for _, group := range r.p.groups(order) {
 		group = slices.DeleteFunc(group, func(i int) bool { return r.manifest.IsAbsent(r.p.Cells[i]) || r.measuredEarlier(i, block) })
 		for len(group) > 0 {
 			sides, rest, err := r.gather(ctx, group, block)
-			if err == nil {
-				err = r.measure(ctx, sides...)
-			}
-			for _, s := range sides {
-				if err == nil && tools[s.rep.Cell.ID()] {
-					err = r.toolRound(ctx, s)
-				}
-			}
 			if err != nil {
 				return err
+			}
+			waits := r.awaitsOthers(sides)
+			if err := r.measure(ctx, sides, !waits, tools); err != nil {
+				return err
+			}
+			if waits {
+				waiting = append(waiting, sides)
 			}
 			group = rest
 		}
 	}
-	return nil
+
+	for _, sides := range waiting {
+		sides = slices.DeleteFunc(sides, func(s *side) bool { return r.manifest.IsAbsent(s.rep.Cell) })
+		for _, s := range sides {
+			// Its server may have had to make room.
+			if err := r.skipUnsupported(ctx, s.rep.Cell, r.warmNew(ctx, s.rep, s.w)); err != nil {
+				return err
+			}
+		}
+		if err := r.measure(ctx, sides, true, nil); err != nil {
+			return err
+		}
+	}
+	return r.measureFloors(ctx)
+}
+
+// measure measures the closed parts that some sides lack, their open parts if open is set, and their tools.
+func (r *matrixRun) measure(ctx context.Context, sides []*side, open bool, tools map[string]bool) error {
+	err := r.measureClosed(ctx, sides, open)
+	if err == nil && open {
+		err = r.measureOpen(ctx, sides)
+	}
+	if err == nil {
+		err = r.endCheapLives(ctx)
+	}
+	if err == nil && len(sides) > 0 {
+		err = r.probeOnce(ctx)
+	}
+	for _, s := range sides {
+		if err == nil && tools[s.rep.Cell.ID()] {
+			err = r.toolRound(ctx, s)
+		}
+	}
+	return err
 }
 
 // groups divides the cells of a block by their questions and rates, into groups of about equal size. They follow the
 // random order of the block, so that no side always has the same neighbours.
 func (p *Plan) groups(order []int) (groups [][]int) {
+	if !p.inTurns() {
+		return slices.Collect(slices.Chunk(slices.Clone(order), 1))
+	}
+	sides := maxSides
+	if p.keptBytes() > 0 {
+		sides = maxRivals
+	}
 	earlier := func(i, j int) int { return slices.Index(order, i) - slices.Index(order, j) }
 	for _, question := range results.Questions(p.Cells) {
 		byRate := map[string][]int{}
@@ -196,7 +245,11 @@ func (p *Plan) groups(order []int) (groups [][]int) {
 		}
 		for _, cells := range byRate {
 			slices.SortFunc(cells, earlier)
-			n := (len(cells) + maxSides - 1) / maxSides
+			nodes := 0
+			for _, i := range cells {
+				nodes += p.Cells[i].Masters() * p.Cells[i].Mode().Nodes
+			}
+			n := max((len(cells)+sides-1)/sides, min((nodes+maxNodes-1)/maxNodes, (len(cells)+1)/2))
 			groups = slices.AppendSeq(groups, slices.Chunk(cells, (len(cells)+n-1)/n))
 		}
 	}
@@ -206,8 +259,7 @@ func (p *Plan) groups(order []int) (groups [][]int) {
 
 // gather prepares the first cell of a group and those that can run beside it, and returns the rest.
 func (r *matrixRun) gather(ctx context.Context, group []int, block int) (sides []*side, rest []int, _ error) {
-	// Turns and long rounds differ a little, so all cells get the same method.
-	alone := slices.ContainsFunc(r.p.Cells, func(c results.Cell) bool { return r.p.shortestTurn(c) == 0 })
+	alone := r.p.measuresAlone()
 	for _, i := range group {
 		c := r.p.Cells[i]
 		if slices.ContainsFunc(sides, func(s *side) bool { return alone || !r.p.coexist(s.rep.Cell, c) }) {

@@ -128,7 +128,7 @@ func TestTurnsCancelDrift(t *testing.T) {
 	})
 }
 
-// The waits between turns are in no figure, and only the first rounds have an open part.
+// The waits between turns are in no figure.
 func TestTurnsKeepFigures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &machine{latency: ms(3, 3)}
@@ -140,7 +140,7 @@ func TestTurnsKeepFigures(t *testing.T) {
 			require.Equal(t, 0.1, rep.Closed.TurnS)
 			require.InEpsilon(t, 2/0.003, rep.Closed.RatePerS(), 0.01)
 			require.InDelta(t, 3000, rep.Closed.Latency.Response.Max, 5)
-			require.Equal(t, rep.Block < 3, rep.Open != nil)
+			require.NotNil(t, rep.Open)
 			require.True(t, run.Cells[0].Has(rep.Block))
 		}
 		require.Zero(t, run.Cells[0].Reps[0].Open.TurnS)
@@ -301,8 +301,14 @@ func TestRivalsHaveLatencyOnce(t *testing.T) {
 	})
 }
 
-// More than four sides are divided by the order of each round.
+// Too many sides or nodes are divided by the order of each round.
 func TestGroupsFollowTheOrder(t *testing.T) {
-	p := (&machine{}).question(t, 5, "max")
-	require.Equal(t, [][]int{{4, 0, 3}, {2, 1}}, p.groups([]int{4, 0, 3, 2, 1}))
+	p := (&machine{}).question(t, 9, "max")
+	order := []int{4, 0, 3, 8, 7, 2, 1, 5, 6}
+	require.Equal(t, [][]int{order[:5], order[5:]}, p.groups(order))
+	require.Len(t, p.groups(order[:8]), 1)
+	for i := range p.Cells {
+		p.Cells[i].Repl = "raft"
+	}
+	require.Equal(t, [][]int{order[:3], order[3:6]}, p.groups(order[:6]))
 }

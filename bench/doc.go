@@ -4,7 +4,7 @@
 // One repetition of a cell has up to two parts: a closed loop (the highest rate with a fixed number of
 // outstanding messages) and an open loop (a schedule that does not wait for answers). Each part runs
 // through the phases prepare, settle, warm-up, measure, drain, verify and teardown in a data
-// directory of its own. Producers are logical: all of them share a few worker goroutines, and no
+// directory of its own, which short parts of one cell may share. Producers are logical: all of them share a few worker goroutines, and no
 // message costs a goroutine, a channel operation or an allocation.
 //
 // Every message has three latencies:
@@ -22,6 +22,8 @@
 // task over machines. driver is the interface of a target, and abilities has its optional parts.
 // round measures the parts of some cells. With a budget, decide plans the rounds and pace their turns;
 // turn and clock let a part pause. settings keeps searches between runs.
+// offered chooses the loads of open parts and curves, and floor repeats them on a target that does nothing.
+// life keeps a target for several parts, and settle waits for a quiet disk before each.
 // durability collects the evidence for the durability class.
 // watch fetches events and profiles from the nodes, events keeps the former, and causes explains the slowest messages.
 // source yields the messages of a worker, and shaped has what mixed sizes, ramps, bursts and traces add.

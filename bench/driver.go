@@ -46,6 +46,8 @@ type Config struct {
 	ConsumersWait bool
 	// Again is true if the same cell is measured next: a server that is warm by then must keep running.
 	Again bool
+	// Scratch is true if the stores are deleted after Verify, so that they need no clean shutdown.
+	Scratch bool
 	// WarmUp is true if the load only warms the server up.
 	WarmUp bool
 	// Restart is nil unless Session.Verify has to kill the servers. Verify then passes it a function that starts them

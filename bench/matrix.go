@@ -32,6 +32,12 @@ type Plan struct {
 	// time is spent. Reps is then the least number of blocks. Searches and the warm-up of servers do not count.
 	// A slow target is measured for longer than Base says, unless Pinned has "duration" and "warmup".
 	Budget time.Duration
+	// Turns has the sides take turns also without a Budget.
+	Turns bool
+	// Curves adds the latency at further loads to a matrix, for cells with the default rate; see SessionAbilities.Next.
+	Curves bool
+	// Floors repeats each load on the driver "null-server", or "null" for a log in this process.
+	Floors bool
 
 	OutDir  string // of the run; must not hold one yet
 	DataDir string // for the stores; "" is OutDir/data
@@ -169,6 +175,7 @@ func Run(ctx context.Context, p Plan) (_ *results.Store, err error) {
 		earlier:  earlier,
 		kills:    map[string]*results.Verify{},
 		paces:    map[string]*pace{},
+		lives:    map[string]*life{},
 		began:    time.Now(),
 		total:    p.estimate(),
 	}
@@ -283,6 +290,8 @@ func (p *Plan) workload(c results.Cell) Workload {
 	w := p.Base
 	w.Cell = c
 	w.SegmentBytes = cmp.Or(c.Bytes(factor.OfKey(factor.SegmentKey).Name), w.SegmentBytes)
+	w.scratch = !p.Keep
+	w.everyQueue = p.inTurns() && WarmsQueues(c) && w.reusable()
 	rate, _ := w.rate() // Validate reports the error
 	return w.at(rate.PerS)
 }
@@ -329,6 +338,9 @@ func (p *Plan) estimateRep(c results.Cell) time.Duration {
 type matrixRun struct {
 	kills map[string]*results.Verify // see afterKill; by cell
 	paces map[string]*pace           // by cell
+	lives map[string]*life           // by cell
+
+	unfloored []*job // measured since the last floors
 
 	preparing, probing time.Duration // spent so far
 
@@ -372,7 +384,8 @@ func (r *matrixRun) all(ctx context.Context) error {
 	if p.Budget > 0 {
 		rounds = r.untilDecided
 	}
-	if err := rounds(ctx); err != nil {
+	err := rounds(ctx)
+	if err := cmp.Or(err, r.endLives(ctx, everyLife)); err != nil {
 		return err
 	}
 
@@ -384,21 +397,11 @@ func (r *matrixRun) all(ctx context.Context) error {
 	return r.judgeAgain()
 }
 
-// fixedRounds measures the planned blocks, one cell at a time.
+// fixedRounds measures the blocks of the manifest, as far as a resumed run lacks them.
 func (r *matrixRun) fixedRounds(ctx context.Context) error {
-	for block, order := range r.manifest.Order {
-		r.full = map[string]float64{}
-		for pos, i := range order {
-			if r.manifest.IsAbsent(r.p.Cells[i]) || r.measuredEarlier(i, block) {
-				continue
-			}
-			s, err := r.prepare(ctx, r.p.Cells[i], block, pos)
-			if s != nil {
-				err = r.measure(ctx, s)
-			}
-			if err != nil {
-				return err
-			}
+	for block := range r.manifest.Order {
+		if err := r.round(ctx, block, nil); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -514,8 +517,38 @@ func (r *matrixRun) inDir(rep *results.Rep, part string, f func(dir string) erro
 	}
 	err = f(dir)
 	if !p.Keep {
-		err = errors.Join(err, host.RemoveAll(dir))
-		runtime.GC() // the next part must not pay for this one's garbage
+		err = errors.Join(err, removeStore(dir))
+	}
+	return err
+}
+
+const phaseCleanUp = "clean-up"
+
+func removeStore(dir string) error {
+	defer runtime.GC() // the next part must not pay for this one's garbage
+	return host.RemoveAll(dir)
+}
+
+// inLife is inDir for a part that may continue a life.
+func (r *matrixRun) inLife(rep *results.Rep, part string, t *Task, f func(dir string) error) error {
+	l := t.life
+	if l == nil {
+		return r.inDir(rep, part, f)
+	}
+	if l.session == nil {
+		l.dir = filepath.Join(r.p.dirOf(rep.Cell), r.repDir(rep)+part)
+		l.runID = t.RunID
+		if err := os.MkdirAll(l.dir, 0o755); err != nil {
+			return err
+		}
+	}
+	t.RunID = l.runID
+	if most := l.side.w.MaxBytes; most > 0 {
+		t.Workload.MaxBytes = min(t.Workload.MaxBytes, most-l.written)
+	}
+	err := f(l.dir)
+	if l.session == nil {
+		err = errors.Join(err, removeStore(l.dir))
 	}
 	return err
 }
@@ -531,7 +564,7 @@ func (r *matrixRun) progress(rep *results.Rep) func(Progress) {
 		s.Step = r.step
 		s.Block = rep.Block
 		s.Cell = rep.Cell.ID()
-		if r.p.Budget == 0 {
+		if !r.p.inTurns() {
 			s.Steps = steps
 			s.ETA = r.eta(time.Since(began))
 		}
@@ -553,7 +586,8 @@ func (r *matrixRun) part(ctx context.Context, rep *results.Rep, t Task) (out *Ou
 		name += strconv.Itoa(t.attempt)
 	}
 	report := r.progress(rep)
-	if t.Trial || w.unmeasured || w.killed {
+	aside := t.Trial || w.unmeasured || w.killed || t.RateFrom == phaseCurve || t.RateFrom == phaseFloor
+	if aside {
 		r.trials++
 		name = "try" + strconv.Itoa(r.trials)
 		w.Cell = w.Cell.WithoutFault()
@@ -562,12 +596,14 @@ func (r *matrixRun) part(ctx context.Context, rep *results.Rep, t Task) (out *Ou
 		report = whileWarming(report)
 	} else if t.Trial {
 		report = whileSearching(report, t, rep.Cell)
+	} else if aside && !w.killed {
+		report = whileIn(t.RateFrom, report)
 	}
 	// A run that was killed may have left its topics on a shared server.
 	attempt := int64(len(r.manifest.Resumed))
 	t.RunID = uint64(seedOf(attempt, p.RunID, id, strconv.Itoa(rep.Block), name, strconv.FormatBool(w.unmeasured)))
 	t.Seed = uint64(seedOf(rep.Seed, string(t.Part)))
-	driver := p.Drivers[rep.Cell.Driver]
+	driver := p.Drivers[w.Cell.Driver]
 	if w.killed {
 		driver = driver.(killable).Killed()
 		report = whileKilling(report)
@@ -575,7 +611,7 @@ func (r *matrixRun) part(ctx context.Context, rep *results.Rep, t Task) (out *Ou
 	if p.Elsewhere != nil {
 		out, err = p.Elsewhere.Measure(ctx, t, report)
 	} else {
-		err = r.inDir(rep, name, func(dir string) (err error) {
+		err = r.inLife(rep, name, &t, func(dir string) (err error) {
 			out, err = p.runTask(ctx, t, driver, dir, Hooks{Progress: report, Sleep: p.Sleep})
 			return err
 		})
@@ -593,7 +629,7 @@ func (r *matrixRun) part(ctx context.Context, rep *results.Rep, t Task) (out *Ou
 	if p.adjust != nil && out.Result != nil {
 		p.adjust(out.Result)
 	}
-	if t.Trial || w.unmeasured || w.killed {
+	if aside {
 		return out, nil
 	}
 	r.mu.Lock()

@@ -50,8 +50,8 @@ func TestRunIsBlocked(t *testing.T) {
 			require.Len(t, c.Reps, 3)
 			for _, rep := range c.Reps {
 				require.NotNil(t, rep.Closed)
-				require.InEpsilon(t, rep.Closed.Throughput.AckedPerS/2, rep.Open.Load.RatePerS, 1e-9)
-				require.Equal(t, "50% of closed", rep.Open.Load.RateFrom)
+				require.InEpsilon(t, rep.Closed.Throughput.AckedPerS/2, rep.Open.Load.RatePerS, 0.01)
+				require.Equal(t, results.RateEqual, rep.Open.Load.RateFrom)
 				require.Equal(t, c.Cell.Flush, run.Cells[m.Order[rep.Block][rep.Order]].Cell.Flush, "order is what it says")
 			}
 		}
@@ -202,7 +202,7 @@ func TestRunInterrupted(t *testing.T) {
 				n += len(rep.Parts())
 			}
 		}
-		require.Equal(t, 3, n, "one whole repetition, and the closed part of the next")
+		require.Equal(t, 2, n, "the closed parts, which come first")
 		require.NoDirExists(t, filepath.Join(p.OutDir, "data"))
 		time.Sleep(time.Second) // in the bubble: let the last completions run
 	})

@@ -30,24 +30,42 @@ const (
 	leastShare = 64 << 20
 )
 
-// pace is what a run with a budget has learned about a cell.
+// pace is what a run has learned about a cell.
 type pace struct {
 	latency   time.Duration // median service time of its last measurement
 	compiled  bool          // no JVM was compiling in it
 	falsified int           // rounds in a row; see maxFalsified
+
+	speeds    []float64 // the throughputs of its closed parts
+	equalPerS float64   // see equalLoad; 0 until it is chosen
+	curve     []float64 // the loads of its curve, likewise
 }
 
-func (r *matrixRun) pace(s *side) *pace {
-	id := s.rep.Cell.ID()
+func (r *matrixRun) pace(s *side) *pace { return r.paceOf(s.rep.Cell) }
+
+func (r *matrixRun) paceOf(c results.Cell) *pace {
+	id := c.ID()
 	if r.paces[id] == nil {
 		r.paces[id] = &pace{}
-		// A search has shown the latency at full speed already, by Little's law.
-		if found := r.manifest.SearchOf(s.rep.Cell); found != nil && s.rate.Closed && found.Tries[found.Won].MedianPerS() > 0 {
-			inFlight := float64(s.w.outstanding(results.PartClosed))
-			r.paces[id].latency = time.Duration(inFlight / found.Tries[found.Won].MedianPerS() * 1e9)
-		}
 	}
 	return r.paces[id]
+}
+
+// guessLatency takes the latency at full speed from the search of a side that has not been measured, by Little's law.
+func (r *matrixRun) guessLatency(s *side) {
+	found := r.manifest.SearchOf(s.rep.Cell)
+	if pace := r.pace(s); pace.latency == 0 && found != nil && s.rate.Closed && found.Tries[found.Won].MedianPerS() > 0 {
+		inFlight := float64(s.w.outstanding(results.PartClosed))
+		pace.latency = time.Duration(inFlight / found.Tries[found.Won].MedianPerS() * 1e9)
+	}
+}
+
+// inTurns reports whether the sides of a question take turns where they can.
+func (p *Plan) inTurns() bool { return p.Budget > 0 || p.Turns }
+
+// measuresAlone reports whether no cell runs beside another. Turns and long rounds differ a little, so all get the same method.
+func (p *Plan) measuresAlone() bool {
+	return !p.inTurns() || len(p.Cells) > 1 && slices.ContainsFunc(p.Cells, func(c results.Cell) bool { return p.shortestTurn(c) == 0 })
 }
 
 // lengthens reports whether a measurement may last longer than Base.Duration.
@@ -97,20 +115,23 @@ func (r *matrixRun) turnOf(jobs []*job) time.Duration {
 	return (r.p.Base.Duration + cycles - 1) / cycles
 }
 
-// runJobs measures jobs, in turns if it can. In a run with a budget it repeats a measurement that its own method has
+// runJobs measures jobs, in turns if it can. In a run with turns it repeats a measurement that its own method has
 // falsified. That never depends on which side was ahead.
-func (r *matrixRun) runJobs(ctx context.Context, jobs []*job) {
+func (r *matrixRun) runJobs(ctx context.Context, jobs []*job) error {
 	alone := len(jobs) < 2 || slices.ContainsFunc(jobs, func(j *job) bool {
 		rounds := r.pace(j.side).falsified
 		return rounds >= maxFalsified || rounds > 0 && j.rep.Closed != nil
 	})
 	const attempts = 3 // one for each reason to repeat
-	for attempt := range attempts {
+	for attempt := 0; ; attempt++ {
 		r.planAttempt(jobs, attempt)
 		alone = alone || !r.shareDisk(jobs)
+		if err := r.giveLives(ctx, jobs, alone); err != nil {
+			return err
+		}
 		r.runOnce(ctx, jobs, alone)
-		if r.p.Budget == 0 {
-			return
+		if !r.p.inTurns() {
+			return nil
 		}
 
 		jobs = slices.DeleteFunc(slices.Clone(jobs), r.faulty)
@@ -122,10 +143,28 @@ func (r *matrixRun) runJobs(ctx context.Context, jobs []*job) {
 			}
 		}
 		if why == "" || ctx.Err() != nil || attempt == attempts-1 {
-			return
+			return nil
 		}
 		r.p.Progress(Progress{Phase: PhaseRound, Block: jobs[0].rep.Block, Detail: why})
 	}
+}
+
+// giveLives lets jobs go on with their targets, unless each needs the machine to itself. Long rounds start with an empty
+// store, since the second would meet the write-back of the first.
+func (r *matrixRun) giveLives(ctx context.Context, jobs []*job, alone bool) (err error) {
+	shared := (!alone || len(jobs) == 1) && r.p.inTurns() && r.p.Base.Duration <= LongestInTurns && !r.p.Keep
+	for _, j := range jobs {
+		j.task.life = nil
+		if shared && err == nil {
+			j.task.life, err = r.lifeOf(ctx, j.side)
+		}
+	}
+	if shared {
+		return err
+	}
+	return r.endLives(ctx, func(l *life) bool {
+		return slices.ContainsFunc(jobs, func(j *job) bool { return r.lives[j.rep.Cell.ID()] == l })
+	})
 }
 
 // planAttempt gives all jobs the time that the slowest needs: a short burst would flatter the others.
@@ -189,7 +228,7 @@ func (r *matrixRun) learn(jobs []*job) (why string) {
 		if result.Latency.Service.N == 0 {
 			pace.latency = j.task.Workload.Duration
 		}
-		shortTurns := j.task.turn > 0 && 2*j.task.turn < turnLatencies*pace.latency
+		shortTurns := r.p.Budget > 0 && j.task.turn > 0 && 2*j.task.turn < turnLatencies*pace.latency
 		if shortTurns || 2*j.task.Workload.Duration < r.lengthened(j.side).Duration {
 			why = fmt.Sprintf("a latency of %s needs more time: measuring again", results.FormatDuration(pace.latency))
 		}
@@ -253,7 +292,7 @@ func sharedRoom(free int64, frac float64) float64 {
 // bytesInTurns bounds the disk space of sides that run at once.
 func (p *Plan) bytesInTurns() (most int64) {
 	have, frac := freeSpace(existing(p.dataDir()))
-	if p.Budget == 0 || frac == nil {
+	if !p.inTurns() || frac == nil {
 		return 0
 	}
 	for _, question := range results.Questions(p.Cells) {

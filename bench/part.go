@@ -16,16 +16,11 @@ import (
 	"rmq/internal/lab/ledger"
 	"rmq/internal/run"
 	"rmq/internal/shape"
-	"rmq/internal/vfs"
 	"rmq/message"
 	"rmq/results"
 )
 
 const (
-	settledDirty  = 64 << 20 // dirty bytes in the page cache that still count as idle
-	quietPerCheck = 1 << 20  // device bytes in settleCheck that still count as idle
-	settleCheck   = 100 * time.Millisecond
-	settlePatient = 2 * time.Second // beyond Workload.Settle: a disk that others use never becomes quiet
 	sampleCheck   = 20 * time.Millisecond
 	progressEvery = 250 * time.Millisecond
 	warmupShare   = 4    // of the bytes that a part may write, one in so many may go into warm-up
@@ -72,6 +67,7 @@ type partRun struct {
 
 	waited, waitingCPU time.Duration // see wait
 
+	life  *life     // nil if the target ends with the part
 	fault *faultRun // nil without one
 	power Power     // see Hooks
 
@@ -110,13 +106,19 @@ func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 		return nil, err
 	}
 	defer func() {
-		// After a fault, connections to dead nodes end with errors.
-		if closeErr := session.Close(); p.fault == nil {
+		if p.life != nil {
+			p.life.failed = err != nil
+		} else if closeErr := session.Close(); p.fault == nil { // after a fault, connections to dead nodes end with errors
 			err = errors.Join(err, closeErr)
 		}
 	}()
 	p.target.Config = session.Config()
 	p.can = AbilitiesOf(session)
+	if p.can.Next == nil || !w.Cell.Stores() {
+		p.life = nil
+	} else if p.life != nil {
+		p.life.session = session
+	}
 	if w.Cell.InProcess && p.can.Target == nil {
 		p.can.Target = &results.Target{Name: w.Cell.Driver, Config: p.target.Config}
 		p.target.Config = nil // the run would keep it as that of rmq
@@ -126,12 +128,9 @@ func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 	}
 	endPhase("")
 
-	endPhase = p.phase(results.PhaseSettle)
-	note, err := p.settle(ctx)
-	if err != nil {
+	if err := p.settle(ctx); err != nil {
 		return nil, err
 	}
-	endPhase(note)
 
 	defer p.closeSources()
 	if err := p.makeWorkers(ctx, session, topics); err != nil {
@@ -144,6 +143,9 @@ func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 		return nil, err
 	}
 	if err := p.firstMessages(ctx); err != nil {
+		return nil, err
+	}
+	if err := p.warmQueues(ctx, session); err != nil {
 		return nil, err
 	}
 	if err := p.fill(ctx, session); err != nil {
@@ -218,7 +220,12 @@ func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 	}
 	out := p.collect(first, last)
 	p.finishTurns(session, out.Result)
-	if p.trial {
+	out.reusable = p.can.Next != nil
+	if p.life != nil {
+		p.life.add(p, last.target.LogBytes)
+		p.finishPhases(out.Result)
+	}
+	if p.trial || p.life != nil {
 		return out, nil
 	}
 
@@ -252,10 +259,18 @@ func (p *partRun) open(ctx context.Context, topics []string) (session Session, e
 		BySlot:        w.bySlot(p.part),
 		Again:         p.again,
 		WarmUp:        w.unmeasured,
+		Scratch:       w.scratch,
 	}
 	c.Cell.Producers = Connections(w.Cell) // drivers open one for each
 	if w.Kill {
 		c.Restart = p.restart
+	}
+	if l := p.life; l != nil {
+		l.events.Store(p.events)
+		c.Event = func(kind, detail string, took time.Duration) { l.events.Load().add(kind, detail, took) }
+		if l.session != nil {
+			return l.session, AbilitiesOf(l.session).Next(c)
+		}
 	}
 
 	what := fmt.Sprintf("start and make %d topics", len(topics))
@@ -340,39 +355,6 @@ func (p *partRun) finished() Progress {
 	}
 }
 
-// settle waits until the page cache has written back the dirty pages of others and the disk is quiet.
-func (p *partRun) settle(ctx context.Context) (note string, err error) {
-	if p.wl.Settle <= 0 {
-		return "", nil
-	}
-	_ = vfs.OS.SyncFS(p.dir) // only makes the wait below shorter
-
-	quietSince := time.Now()
-	last := p.disk.Read()
-	for began := time.Now(); ; {
-		if err := pause(ctx, settleCheck); err != nil {
-			return "", err
-		}
-		now := p.disk.Read()
-		written := diff(last.WriteBytes, now.WriteBytes)
-		dirty := dirtyBytes()
-		diskBusy := written != nil && *written > quietPerCheck
-		cacheDirty := dirty != nil && *dirty > settledDirty
-		if diskBusy || cacheDirty {
-			quietSince = time.Now()
-		}
-		last = now
-
-		if time.Since(quietSince) >= p.wl.Settle {
-			return "", nil
-		}
-		// A disk that others use never becomes quiet: go on with a note.
-		if time.Since(began) > settlePatient+p.wl.Settle {
-			return "the disk never became quiet", nil
-		}
-	}
-}
-
 // pause sleeps for d or until ctx ends, and returns the cause of ctx.
 func pause(ctx context.Context, d time.Duration) error {
 	run.Sleep(ctx, d, nil)
@@ -409,6 +391,7 @@ func (p *partRun) makeWorkers(ctx context.Context, session Session, topics []str
 		wk := &worker{
 			id:        i,
 			workers:   p.stride(),
+			first:     p.life.sent(),
 			lanes:     lanes,
 			clock:     p.clock,
 			in:        newInbox(p.clock),
@@ -673,6 +656,7 @@ func (p *partRun) books() *ledger.Books {
 	run := p.can.Run
 	// Order is promised only within one lane of one worker, so each such pair gets a number of its own.
 	laneOf := func(seq int64) int {
+		seq -= p.workers[0].first
 		id := int(seq % workers)
 		n := seq / workers
 		if p.fromNeighbour(seq) {
@@ -691,7 +675,7 @@ func (p *partRun) books() *ledger.Books {
 		books.Lane = nil
 	}
 	for _, w := range p.everyWorker() {
-		books.Sent = max(books.Sent, w.n*int64(w.workers))
+		books.Sent = max(books.Sent, w.first+w.n*int64(w.workers))
 		books.Acked.Union(w.ackedSeqs)
 		books.Anonymous.Union(&w.anonymous)
 	}

@@ -20,11 +20,11 @@ func Measured(r *results.Result) Progress {
 // Progress is the current state of a run.
 type Progress struct {
 	Step        int // cells × blocks, from 1; 0 outside of them
-	Steps       int // 0 in a run with a budget
+	Steps       int // 0 in a run with turns
 	Block       int
 	Cell        string
 	Part        results.Part
-	Phase       string // one of results.Phase…, PhaseMeasured, PhaseSearch, PhaseRound, "probe", "drift" or "warning"
+	Phase       string // one of results.Phase…, PhaseMeasured, PhaseSearch, PhaseRound, "curve", "floor", "clean-up", "probe", "drift" or "warning"
 	Detail      string
 	RatePerS    float64
 	OfferedPerS float64 // of an open loop, with PhaseMeasured

@@ -124,6 +124,12 @@ func (r *matrixRun) takeOver() error {
 	}
 	r.env = r.earlier.Env
 	r.probe = r.earlier.Probe
+	for _, c := range r.earlier.Cells {
+		for _, rep := range c.Reps {
+			r.noteSpeed(rep)
+		}
+		c.Reps = slices.DeleteFunc(c.Reps, unaudited)
+	}
 	var err error
 	for _, dir := range r.p.dirs() {
 		left, listErr := os.ReadDir(dir)
@@ -135,6 +141,29 @@ func (r *matrixRun) takeOver() error {
 		}
 	}
 	return errors.Join(err, r.store.WriteManifest(r.manifest))
+}
+
+// unaudited reports whether a run has ended before it read a repetition back; see life.
+func unaudited(rep *results.Rep) bool {
+	return slices.ContainsFunc(rep.Parts(), func(r *results.Result) bool {
+		return r.Verify == nil && !slices.ContainsFunc(r.Phases, func(p results.Phase) bool { return p.Name == results.PhaseVerify })
+	})
+}
+
+// adoptClosed gives a side the closed part that a resumed run has of it.
+func (r *matrixRun) adoptClosed(s *side) (err error) {
+	if r.earlier == nil || r.p.Keep {
+		return nil
+	}
+	for rep, part := range r.earlier.Measurements {
+		if part == rep.Closed && rep.Block == s.rep.Block && rep.Cell.ID() == s.rep.Cell.ID() && sharesLoad(rep.Cell) && part.RatePerS() > 0 {
+			s.rep.Closed = part
+			if s.hists, err = r.store.Hists(rep.Cell, rep.Block); err == nil {
+				s.rows, err = r.store.Series(rep.Cell, rep.Block)
+			}
+		}
+	}
+	return err
 }
 
 // keptEarlier reports whether a directory has a store that the user wants to keep, of a repetition that is whole.

@@ -61,6 +61,10 @@ func (r *matrixRun) prepare(ctx context.Context, c results.Cell, block, pos int)
 		return nil, err
 	}
 	s.w.Cell = c.With(s.setting)
+	r.guessLatency(s)
+	if err := r.adoptClosed(s); err != nil {
+		return nil, err
+	}
 	if err := r.afterKill(ctx, s.rep, s.w); err != nil {
 		return nil, err
 	}
@@ -87,28 +91,30 @@ func (r *matrixRun) skipUnsupported(ctx context.Context, c results.Cell, err err
 	return nil
 }
 
-// measure measures the closed parts of some sides, and then their open parts.
-func (r *matrixRun) measure(ctx context.Context, sides ...*side) error {
-	var closed, open []*job
+// measureClosed measures the closed parts of some sides. It saves them now: an interrupted open loop must not cost their results.
+func (r *matrixRun) measureClosed(ctx context.Context, sides []*side, openFollows bool) error {
+	var closed []*job
 	for _, s := range sides {
-		if s.rate.Closed {
-			closed = append(closed, &job{side: s, task: Task{Workload: s.w, Part: results.PartClosed, Again: s.rate.Open}})
+		if s.rate.Closed && s.rep.Closed == nil {
+			closed = append(closed, &job{side: s, task: Task{Workload: s.w, Part: results.PartClosed, Again: s.rate.Open && openFollows}})
 		}
 	}
-	// Save now: an interrupted open loop must not cost the result of the closed one.
-	r.runJobs(ctx, closed)
-	if err := r.save(ctx, closed...); err != nil {
+	if err := r.runJobs(ctx, closed); err != nil {
 		return err
 	}
+	return r.save(ctx, closed...)
+}
 
+// measureOpen measures the open parts of some sides, and then their curves.
+func (r *matrixRun) measureOpen(ctx context.Context, sides []*side) error {
+	var open []*job
 	for _, s := range sides {
 		c := s.rep.Cell
-		if r.manifest.IsAbsent(c) {
+		if r.manifest.IsAbsent(c) || !s.rate.Open {
 			continue
 		}
 		j := &job{side: s, task: r.openTask(s)}
 		switch {
-		case !s.rate.Open:
 		case s.rate.Closed && j.task.RatePerS < 1:
 			// Next to nothing was acknowledged. The result has the reason, and the next block tries again.
 		case c.SearchesRate():
@@ -120,17 +126,25 @@ func (r *matrixRun) measure(ctx context.Context, sides ...*side) error {
 			open = append(open, j)
 		}
 	}
-	r.runJobs(ctx, open)
-	if err := r.save(ctx, open...); err != nil {
+	if err := r.runJobs(ctx, open); err != nil {
 		return err
 	}
-	return r.probeOnce(ctx)
+	err := r.save(ctx, open...)
+	for _, j := range open {
+		if err == nil && j.err == nil && j.out.reusable {
+			err = r.measureCurve(ctx, j.side)
+		}
+	}
+	return err
 }
 
 // openTask returns the open part of a side that has had its closed one.
 func (r *matrixRun) openTask(s *side) Task {
 	t := Task{Workload: s.w, Part: results.PartOpen, RatePerS: s.rate.PerS, RateFrom: "given"}
-	if s.rate.Closed {
+	if sharesLoad(s.rep.Cell) {
+		t.RatePerS = r.equalLoad(s)
+		t.RateFrom = results.RateEqual
+	} else if s.rate.Closed {
 		t.RatePerS = s.rate.Fraction * r.fullSpeed(s.rep.Cell, s.rep.Closed.RatePerS())
 		t.RateFrom = fmt.Sprintf("%g%% of closed", 100*s.rate.Fraction)
 	}
@@ -158,9 +172,14 @@ func (r *matrixRun) write(j *job) error {
 	r.judge(c, result)
 	if result.Part == results.PartClosed {
 		j.rep.Closed = result
+		r.noteSpeed(j.rep)
 	} else {
 		j.rep.Open = result
 	}
+	if l := j.task.life; l != nil && l.session != nil {
+		l.parts[len(l.parts)-1].saved = j
+	}
+	r.unfloored = append(r.unfloored, j)
 	j.hists = append(j.hists, j.out.Hists...)
 	j.rows = append(j.rows, j.out.Rows...)
 	if err := r.store.WriteRep(j.rep, j.hists, j.rows); err != nil {

@@ -194,7 +194,7 @@ func TestResume(t *testing.T) {
 
 		st, err := Run(t.Context(), p)
 		require.NoError(t, err)
-		require.Len(t, f.opened, 3*2, "the half repetition and the last block, and no search")
+		require.Len(t, f.opened, 1+2*2, "the missing half of a repetition and the last block, and no search")
 		run, err := st.Load()
 		require.NoError(t, err)
 		require.True(t, run.Manifest.Complete)
@@ -206,7 +206,7 @@ func TestResume(t *testing.T) {
 
 		_, err = Run(t.Context(), p)
 		require.NoError(t, err)
-		require.Len(t, f.opened, 3*2, "a complete run is left as it is")
+		require.Len(t, f.opened, 1+2*2, "a complete run is left as it is")
 	})
 }
 

@@ -27,6 +27,7 @@ type Task struct {
 	attempt int         // counts the earlier parts of this kind in the repetition
 	side    *turns.Side // see partRun
 	turn    time.Duration
+	life    *life
 }
 
 // Hooks connect a task with its caller. Each may be nil.
@@ -50,6 +51,7 @@ type Outcome struct {
 	Spectrum sendtime.Spectrum
 
 	profiles  map[string][]byte // by node
+	reusable  bool              // its session could take another load
 	compiling float64           // cores that the compilers of the target took during a warm-up
 }
 
@@ -64,7 +66,7 @@ func (t Task) Run(ctx context.Context, d Driver, dir string, h Hooks) (*Outcome,
 	p := &partRun{
 		wl: &t.Workload, part: t.Part, rate: t.RatePerS, from: t.RateFrom, runID: t.RunID, seed: t.Seed, again: t.Again, trial: t.Trial,
 		driver: d, dir: dir, target: &results.Target{}, report: h.Progress, sleep: h.Sleep, doze: h.Sleep, ready: h.Ready,
-		side: t.side, turn: t.turn, power: h.Power,
+		side: t.side, turn: t.turn, life: t.life, power: h.Power,
 	}
 	if p.report == nil {
 		p.report = func(Progress) {}

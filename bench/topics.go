@@ -110,7 +110,7 @@ func (p *partRun) firstMessages(ctx context.Context) error {
 	err := p.patiently(ctx, what, func(ctx context.Context) error {
 		n := len(p.workers)
 		err := repeat.Each(ctx, "bench/first", n, n, func(ctx context.Context, i int) error {
-			return p.workers[i].touch(ctx, small, i*c.Topics/n, (i+1)*c.Topics/n)
+			return p.workers[i].touch(ctx, small, c.Topics, 1, n)
 		})
 		if err != nil {
 			return err
@@ -140,14 +140,42 @@ func (p *partRun) refusal() error {
 	return nil
 }
 
-// touch sends one message with a body of pay to each topic in [from, to).
-func (w *worker) touch(ctx context.Context, pay *Payload, from, to int) error {
+// WarmsQueues reports whether a run in turns sends a first message to each queue of a cell, which then needs no longer warm-up.
+func WarmsQueues(c results.Cell) bool {
+	const few, tooMany = 256, 1_000_000
+	queues := c.Topics * c.Queues
+	w := Workload{Cell: c}
+	ours := factor.IsRMQ(c.Driver) && !factor.PicksQueues.Of(c.Driver) && c.Extra["target"] == ""
+	return ours && queues > few && queues <= tooMany && c.Extra["batch"] == "" && w.reusable()
+}
+
+// warmQueues sends one message to every queue of a new target. Otherwise a short round would measure their creation.
+func (p *partRun) warmQueues(ctx context.Context, session Session) error {
+	if !p.wl.everyQueue || p.life.sent() > 0 {
+		return nil
+	}
+	defer p.phase(PhaseFirstMessages)("")
+	c := p.wl.Cell
+	small := NewPayload(p.runID, HeaderBytes, 0, p.seed)
+	n := len(p.workers)
+	err := repeat.Each(ctx, "bench/first", n, n, func(ctx context.Context, i int) error {
+		return p.workers[i].touch(ctx, small, c.Topics, c.Queues, n)
+	})
+	if err != nil {
+		return err
+	}
+	return session.Sync(ctx)
+}
+
+// touch sends one message with a body of pay to the first queues of each topic, as one of so many workers.
+func (w *worker) touch(ctx context.Context, pay *Payload, topics, queues, workers int) error {
+	from, to := w.id*topics*queues/workers, (w.id+1)*topics*queues/workers
 	source := w.source
 	sized := w.sized
 	usual := w.payload
 	w.source = &plain{choose: &chooser{
-		topics: uint64(to),
-		queues: 1,
+		topics: uint64(topics),
+		queues: uint64(queues),
 		rr:     true,
 		next:   uint64(from),
 	}}

@@ -19,6 +19,7 @@ import (
 // fingerprints has the load of each version. Add a line for a new version, and never change one.
 var fingerprints = map[int]string{
 	2: "d22a87cf0e60d17b",
+	3: "d22a87cf0e60d17b",
 }
 
 var errTaped = errors.New("enough messages")

@@ -35,11 +35,12 @@ type published struct {
 	_      [64]byte
 }
 
-// worker generates load for a share of the logical producers: message seq = n × workers + id, for n
+// worker generates load for a share of the logical producers: message seq = first + n × workers + id, for n
 // from 0. It owns its messages, its recorder and everything else here but pub and the inbox.
 type worker struct {
 	id        int
-	workers   int // of the part
+	workers   int   // of the part
+	first     int64 // above the messages of earlier parts on the same target
 	clock     *clock
 	win       *window
 	rec       *recorder
@@ -204,6 +205,9 @@ const takenPiece = 1 << 16
 
 // laneOf returns the connection that this worker's n-th message took.
 func (w *worker) laneOf(n int64) int {
+	if n >= w.n {
+		return 0 // never sent
+	}
 	return int(w.taken[n/takenPiece][n%takenPiece])
 }
 
@@ -219,7 +223,7 @@ func (w *worker) build(o *Op, now int64) {
 		due = w.base + int64(m.At)
 	}
 
-	seq := w.n*int64(w.workers) + int64(w.id)
+	seq := w.first + w.n*int64(w.workers) + int64(w.id)
 	if w.lanes > 0 {
 		// The auditor checks order by connection, and the slot cannot be derived from seq later.
 		if w.n%takenPiece == 0 {
@@ -618,7 +622,7 @@ func (w *worker) finish(ctx context.Context, timer *time.Timer) {
 		// Due, but never sent.
 		for n := w.n; n < w.seen; n++ {
 			if due := w.base + int64(w.read(w.source).At); due >= t0 && due < t1 {
-				seq := n*int64(w.workers) + int64(w.id)
+				seq := w.first + n*int64(w.workers) + int64(w.id)
 				w.rec.censor(due, 0, now, seq, w.id)
 			}
 		}

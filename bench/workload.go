@@ -67,6 +67,8 @@ type Workload struct {
 	Patience   time.Duration // for each of: creating the topics, their first messages, that start; 0: no bound
 	Timeout    time.Duration // for a system to come back after the fault of its cell; 0: 3 minutes
 
+	everyQueue bool // a new target first gets one message for each queue
+	scratch    bool // see Config.Scratch
 	unmeasured bool // load that warms a server up: nothing is read back
 	killed     bool // load that ends with a kill of an embedded log: only the audit counts
 }
@@ -176,7 +178,7 @@ type Rate struct {
 	PerS     float64 // or a fixed rate
 }
 
-// ParseRate reads "" (the maximum, then half of it), "max", "50%" or a number of messages a second.
+// ParseRate reads "" (the maximum, then half of it; in a matrix half of the lowest), "max", "50%" or a number of messages a second.
 func ParseRate(s string) (Rate, error) {
 	bad := fmt.Errorf("--rate=%s is no rate: "+
 		"use max, a share of it such as 50%%, or messages per second such as 60000", s)

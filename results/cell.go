@@ -39,7 +39,7 @@ type Cell struct {
 	Sizes     string            `json:"sizes,omitempty"`   // where they vary: "100B:9+4KiB..64KiB:1"
 	Producers int               `json:"producers"`         // concurrent senders
 	Window    int               `json:"window"`            // outstanding messages per sender
-	Rate      string            `json:"rate"`              // as asked: "" (maximum, then 50 % of it), "max", "50%", "60000", "1k..9k", "5x"
+	Rate      string            `json:"rate"`              // as asked: "" (maximum, then RateEqual), "max", "50%", "60000", "1k..9k", "5x"
 	Arrival   string            `json:"arrival,omitempty"` // of the open part: uniform, poisson
 	Keys      string            `json:"keys,omitempty"`    // topic choice: uniform, zipf:0.99, rr
 	Entropy   float64           `json:"entropy,omitempty"` // of the body, 0 to 1

@@ -13,10 +13,11 @@ import (
 // way to count. Figures of different versions are not comparable.
 //
 // In version 2 each connection keeps its own messages in flight, and producers in steady state wait for slow consumers.
-const WorkloadVersion = 2
+// In version 3 a worker reads its responses itself, and compared cells get the same offered load.
+const WorkloadVersion = 3
 
 // Workload names the load of a cell independently of the target, so that two publications can refer to the same load:
-// "rmqbench-2 t1-q8-1KiB-p64-w1". Factors that it does not name are at their defaults.
+// "rmqbench-3 t1-q8-1KiB-p64-w1". Factors that it does not name are at their defaults.
 func (c Cell) Workload() string { return c.workload(WorkloadVersion) }
 
 // Workload is [Cell.Workload] with the version that the run was measured with.

@@ -1,0 +1,79 @@
+package bench
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"rmq/internal/factor"
+	"rmq/results"
+)
+
+// phaseFloor is the Task.RateFrom of a load on a target that does nothing, and its phase in the progress.
+const phaseFloor = "floor"
+
+// floorTask returns the load of a job for such a target, if that says something about its figures.
+func (p *Plan) floorTask(j *job) (_ Task, ok bool) {
+	c := j.w.Cell
+	t := Task{Workload: j.w, Part: j.task.Part, RatePerS: j.out.Result.Load.RatePerS, RateFrom: phaseFloor}
+	w := &t.Workload
+	w.Duration = min(w.Duration, longestPoint)
+	w.Warmup = min(w.Warmup, w.Duration/4)
+	w.Settle = min(w.Settle, settleCheck)
+	w.Kill, w.EveryTopic, w.everyQueue = false, false, false
+	if t.Part == results.PartClosed {
+		w.Duration /= 2 // a rate needs fewer messages than a p99
+	}
+	w.Cell = results.Cell{
+		Driver: factor.Null, Flush: "async", Repl: "none", Write: "pwrite", Topics: 1, Queues: DefaultQueues,
+		SizeBytes: c.SizeBytes, Sizes: c.Sizes, Producers: c.Producers, Window: c.Window, Arrival: c.Arrival, Entropy: c.Entropy,
+	}.With(map[string]string{"batch": c.Extra["batch"], "header": c.Extra["header"], FactorConnections: c.Extra[FactorConnections]})
+	if c.Networked() {
+		w.Cell.Driver = factor.NullServer
+	}
+
+	// A client library that batches can outrun single requests, so it has only a floor of latency.
+	sameRequests := factor.RawRequests.Of(c.Driver) || c.Driver == factor.Embedded && c.Extra["path"] != PathLog
+	ok = sameRequests || t.Part == results.PartOpen && c.Networked() && !Pipelined(c)
+	return t, ok && c.Stores() && c.Fault() == "" && !j.w.outline().Uneven() && p.Drivers[w.Cell.Driver] != nil
+}
+
+// measureFloors measures each load of the last round that has no floor yet.
+func (r *matrixRun) measureFloors(ctx context.Context) error {
+	jobs := r.unfloored
+	r.unfloored = nil
+	if !r.p.Floors || r.p.Elsewhere != nil {
+		return nil
+	}
+	m := r.manifest
+	measured := map[string]int{} // indexes of m.Floors
+	for _, j := range jobs {
+		id := j.rep.Cell.ID()
+		t, ok := r.p.floorTask(j)
+		if !ok || slices.ContainsFunc(m.Floors, func(f results.Floor) bool { return f.Part == t.Part && slices.Contains(f.Cells, id) }) {
+			continue
+		}
+		load := fmt.Sprint(t.Workload.Cell.ID(), t.Part, t.RatePerS)
+		if i, ok := measured[load]; ok {
+			m.Floors[i].Cells = append(m.Floors[i].Cells, id)
+			continue
+		}
+
+		t.life = &life{side: j.side} // so that no directory is kept
+		out, err := r.part(ctx, j.rep, t)
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if err != nil {
+			r.p.Floors = false
+			r.p.Progress(Progress{Phase: "warning", Detail: "the floor was not measured: " + oneLine(err)})
+			break
+		}
+		measured[load] = len(m.Floors)
+		m.Floors = append(m.Floors, results.Floor{
+			Cells: []string{id}, Part: t.Part, OfferedPerS: t.RatePerS,
+			AckedPerS: out.Result.Throughput.AckedPerS, Latency: out.Result.Latency.Response,
+		})
+	}
+	return r.store.WriteManifest(m)
+}

@@ -133,6 +133,9 @@ func (s *session) Abilities() (can bench.SessionAbilities) {
 	}
 	can.Events = s.events
 	can.Neighbour = s.Sender
+	if !s.opts.DispatchDisabled {
+		can.Next = func(bench.Config) error { return nil }
+	}
 	return can
 }
 

@@ -45,6 +45,9 @@ func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
 		return s.verifyKilled(ctx, a)
 	}
 
+	for _, set := range s.cluster.sets() {
+		s.killLarge(set)
+	}
 	if err := s.cluster.eachSet(ctx, (*Cluster).Restart); err != nil {
 		return fmt.Errorf("start again: %w", err)
 	}
@@ -61,10 +64,24 @@ func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
 	return err
 }
 
+// killLarge kills brokers with many queues. A clean shutdown would write a file for each, and take minutes with their deletion.
+func (s *session) killLarge(set *Cluster) {
+	const manyQueues = 1024
+	if !s.cell.Scratch || len(s.cell.Topics)*s.cell.Cell.Queues <= manyQueues {
+		return
+	}
+	for _, n := range set.Nodes {
+		if n.Running() {
+			n.Kill()
+		}
+	}
+}
+
 // verifyLogs stops a master and its replicas, and reads their logs.
 func (s *session) verifyLogs(ctx context.Context, a *bench.Auditor, own *Cluster, leader *Node) error {
 	// The logs are compared up to the confirmed position, which only a running leader can report.
 	status, _, _ := own.Status(ctx, leader)
+	s.killLarge(own)
 	if err := own.StopNodes(); err != nil {
 		return err
 	}

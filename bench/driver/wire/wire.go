@@ -225,7 +225,7 @@ type session struct {
 }
 
 func (s *session) Abilities() bench.SessionAbilities {
-	return bench.SessionAbilities{
+	can := bench.SessionAbilities{
 		Lanes:  s.lanes,
 		Run:    s.batch,
 		BySlot: true,
@@ -243,6 +243,18 @@ func (s *session) Abilities() bench.SessionAbilities {
 		Neighbour:         s.neighbour,
 		NeighbourReorders: s.driver.Clients,
 	}
+	if s.cluster.own != nil && s.driver.GRPC == nil && s.driver.turn(s.cell.Cell) > 0 {
+		can.Next = s.next
+	}
+	return can
+}
+
+// next implements [bench.SessionAbilities].Next.
+func (s *session) next(c bench.Config) error {
+	s.cell.Workers = c.Workers
+	s.cell.BySlot = c.BySlot
+	s.lanes = max(1, c.Cell.Producers/max(1, c.Workers))
+	return s.closeClients()
 }
 
 // makeTopics makes the topics on every broker; where another node may take over, on the leader.

@@ -98,6 +98,27 @@ func TestBrokerKeepsWhatItAcknowledges(t *testing.T) {
 	}
 }
 
+// Proves that one audit finds the messages of several loads in order, with other workers and lanes in each, and also after
+// the kill that spares many queues a clean shutdown.
+func TestLoadsShareBrokers(t *testing.T) {
+	t.Parallel()
+	p := plan(t, wire.Driver{BinDir: programs},
+		results.Cell{Flush: "async", Topics: 400, Producers: 1, Window: 1},
+		results.Cell{Flush: "async", Topics: 400, Producers: 4, Window: 2},
+		results.Cell{Flush: "sync", Topics: 1, Producers: 4, Window: 8, Extra: map[string]string{wire.FactorBatch: "5"}})
+	p.Cells[0].Write = "direct"
+	p.Cells[1].Repl = "async"
+	p.Turns, p.Curves = true, true
+	p.Base.Workers = 2
+	p.Base.MaxBytes = 4 << 30
+	parts := measured(t, p)
+	require.Len(t, parts, 6)
+	for _, r := range parts {
+		require.True(t, r.Verify.OK(), "%+v", r.Verify)
+		require.GreaterOrEqual(t, r.Verify.ByScan, r.Counts.Acked)
+	}
+}
+
 // Proves that a backlog is read from the bucket, and that the requests are counted.
 func TestBacklogInBucket(t *testing.T) {
 	t.Parallel()

@@ -87,7 +87,15 @@ func needsLongRounds(c results.Cell) bool {
 	// only on the faster side. Two builds have the same advantage.
 	bursts := c.Mode().Replicated() && c.Window > 1 && !c.FixedRate() && c.Extra[results.FactorBroker] == ""
 	return bursts || cutsPower(c) || bench.Steady(c) || c.Extra[bench.FactorBacklog] != "" || c.Extra[results.FactorTier] != "" ||
-		c.Topics*c.Queues > manyQueues || factor.StartsSlowly.Of(c.Driver)
+		coldQueues(c) > manyQueues || factor.StartsSlowly.Of(c.Driver)
+}
+
+// coldQueues counts the queues of a cell that get their first message under load.
+func coldQueues(c results.Cell) int {
+	if bench.WarmsQueues(c) {
+		return 0
+	}
+	return c.Topics * c.Queues
 }
 
 // shortRound returns the least measurement and warm-up that suit all cells.
@@ -97,7 +105,7 @@ func shortRound(cells []results.Cell) (duration, warmup time.Duration) {
 	for _, c := range cells {
 		// Other systems take a second or two to replicate a new topic at full speed, and TCP to fill a long link.
 		other := c.Stores() && !factor.IsRMQ(c.Driver) || c.Extra["target"] != ""
-		if other || c.Linked() || c.Topics*c.Queues > fewQueues {
+		if other || c.Linked() || coldQueues(c) > fewQueues {
 			duration = max(duration, 2*time.Second)
 			warmup = 2 * time.Second
 		}
@@ -122,6 +130,9 @@ func (f *runFlags) addMethod(p *bench.Plan) {
 		p.SettingsDir = filepath.Join(cache, "rmqbench", "settings")
 	}
 	p.SearchAgain = f.text("search") != "auto"
+	p.Turns = f.quick && !f.all.Changed("reps")
+	p.Curves = true
+	p.Floors = true
 	if !f.decides {
 		return
 	}

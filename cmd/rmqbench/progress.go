@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -28,6 +29,8 @@ type progress struct {
 	place string    // the part or phase of the last update
 	dirty bool      // the terminal shows a line that must be erased
 	began time.Time
+	last  bench.Progress
+	again *time.Timer // repeats last during a long phase; nil once closed
 }
 
 func newProgress(w io.Writer, every time.Duration) *progress {
@@ -39,7 +42,21 @@ func newProgress(w io.Writer, every time.Duration) *progress {
 	if f, ok := w.(*os.File); ok {
 		p.live = term.IsTerminal(int(f.Fd()))
 	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.again = time.AfterFunc(time.Second, p.repeat)
 	return p
+}
+
+func (p *progress) repeat() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.again != nil {
+		p.again.Reset(time.Second)
+		if p.last.Phase != "" {
+			p.show(p.last, false)
+		}
+	}
 }
 
 // update shows the state s. Safe for concurrent use.
@@ -71,6 +88,12 @@ func (p *progress) update(s bench.Progress) {
 	}
 	fresh := place != p.place
 	p.place = place
+	p.last = s
+	p.show(s, fresh)
+}
+
+// show prints the line of s. The caller holds p.mu.
+func (p *progress) show(s bench.Progress, fresh bool) {
 	if !p.live && !fresh && time.Since(p.said) < p.every {
 		return
 	}
@@ -143,7 +166,7 @@ func fitted(s bench.Progress, line string, total time.Duration, width int) strin
 func describe(s bench.Progress, total time.Duration) string {
 	line := fmt.Sprintf("%5s ", total.Round(time.Second))
 	if s.Step == 0 {
-		line += s.Phase
+		line += strings.Replace(s.Phase, "drift", "probe again", 1)
 		if s.Detail != "" {
 			line += ": " + s.Detail
 		}
@@ -158,7 +181,10 @@ func describe(s bench.Progress, total time.Duration) string {
 	if s.Steps == 0 {
 		where = fmt.Sprintf("round %d", s.Block+1)
 	}
-	line += fmt.Sprintf("%s%s, %s loop: %s", where, name, s.Part, s.Phase)
+	if s.Part != "" {
+		name += fmt.Sprintf(", %s loop", s.Part)
+	}
+	line += fmt.Sprintf("%s%s: %s", where, name, s.Phase)
 	if s.Detail != "" {
 		line += " (" + s.Detail + ")"
 	}
@@ -178,6 +204,10 @@ func describe(s bench.Progress, total time.Duration) string {
 func (p *progress) close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.again != nil {
+		p.again.Stop()
+		p.again = nil
+	}
 	if p.dirty {
 		fmt.Fprint(p.w, "\r\x1b[K")
 		p.dirty = false

@@ -173,7 +173,7 @@ func (f *runFlags) quickly() {
 	f.preset("topics", "1,256")
 	f.preset("duration", "2s")
 	f.preset("warmup", "500ms")
-	f.preset("settle", "0s")
+	f.preset("settle", "100ms")
 	f.preset("reps", "1")
 	f.preset("label", "smoke")
 	f.preset("probe-budget", "6s")
@@ -187,7 +187,7 @@ func (f *runFlags) quickly() {
 		// Twice the cells, and each measurement starts up to three brokers.
 		f.preset("repl", "none,async,sync,raft")
 		f.preset("topics", "1")
-		f.preset("duration", "1s")
+		f.preset("duration", "1250ms")
 		f.preset("warmup", "300ms")
 		f.preset("segment", "64MiB")
 	}

@@ -96,7 +96,7 @@ var Table = []*Factor{
 	},
 	{
 		Name: "rate", Group: Producers,
-		Help:  "offered `loads`: max, a share of it (50%), msg/s, a ramp (1k..20k) or bursts (1k:4s+20k:1s) (default max, then 50%)",
+		Help:  "offered `loads`: max, a share of it (50%), msg/s, a ramp (1k..20k) or bursts (1k:4s+20k:1s) (default max, then half of the slowest cell's)",
 		label: rateLabel, Shape: compound(shape.ParseStages),
 	},
 	{

@@ -218,9 +218,6 @@ func shows(m Metric, x, y *CellSummary, asked bool) bool {
 
 // decideAcross judges cell y of run b against cell x of run a. Parts of one run get the verdict of that run.
 func decideAcross(a, b *Run, x, y *CellSummary, m Metric, band float64) Decision {
-	if sameRun(a, b) {
-		return a.decide(x, y, m, band)
-	}
 	return newDecision(x, y, m, verdict.Rule{Lower: m.Lower, Band: band}, judgeOf(x.figures(m), y.figures(m), sameBlocks(a, b)))
 }
 
@@ -383,7 +380,7 @@ func (c *Comparison) SlowerBy(share float64) (code int, why string) {
 		case r.Means != "" && (r.Verdict == Faster || r.Verdict == Same):
 		case !r.Interval.Known && r.Means == "":
 			return 3, undecided + x.Name + " has 1 round, which gives no interval"
-		case r.Interval.Lo < bound, r.Duet && r.Verdict != Faster: // a duet shrinks a difference
+		case r.Interval.Lo < bound:
 			return 3, undecided + x.Name + " may be"
 		}
 	}

@@ -30,7 +30,7 @@ type Decision struct {
 	Factor string `json:"factor,omitempty"` // in which the sides differ; "": in several
 	// Tool is set if side A was loaded by this tool of its makers.
 	Tool string `json:"a_tool,omitempty"`
-	// Duet is set if the ratio is from [Duet]s. It then shows only the order of the sides.
+	// Deprecated: only files of version 0.6 have it set.
 	Duet bool `json:"duet,omitempty"`
 	// Asked is set if the run is about this comparison, and adds rounds for it.
 	Asked bool `json:"asked"`
@@ -40,7 +40,8 @@ type Decision struct {
 }
 
 // Duet is a round in which two cells had their fixed rates at the same time, so that a stall of the machine hit both.
-// They also slow each other down, so its figures are valid only as an order.
+//
+// Deprecated: the cells slow each other down, so no verdict uses duets. Only runs of version 0.6 have them.
 type Duet struct {
 	Metric string     `json:"metric"`
 	Cells  [2]string  `json:"cells"`  // IDs
@@ -93,7 +94,6 @@ func (d Decision) ratio(paired bool) Ratio {
 		v.Low, v.High = 1/v.High, 1/v.Low
 	}
 	r := ratioOf(v, paired, d.rule.Band)
-	r.Duet = d.Duet
 	if d.Means != "" && r.N > 0 {
 		r.Means = d.Means
 		r.Value = 0
@@ -108,28 +108,15 @@ func (r *Run) Decide(a, b *CellSummary, m Metric) Decision {
 }
 
 func (r *Run) decide(a, b *CellSummary, m Metric, band float64) Decision {
-	apart := newDecision(a, b, m, verdict.Rule{Lower: m.Lower, Band: band}, judgeOf(a.figures(m), b.figures(m), true))
-	inA, inB := map[int]float64{}, map[int]float64{}
-	for round, d := range r.Manifest.DuetsOf(a.ID, b.ID, m.Name) {
-		if !d.Sustained() {
-			return apart // the load is too high for duets
-		}
-		i := slices.Index(d.Cells[:], a.ID)
-		inA[round] = math.Log(d.Values[i])
-		inB[round] = math.Log(d.Values[1-i])
-	}
-	if apart.Decided() || apart.Rounds == 0 || len(inA) < verdict.FirstLook {
-		return apart
-	}
-	together := newDecision(a, b, m, verdict.Rule{Lower: m.Lower, Band: band, NoTie: true}, judgeOf(inA, inB, true))
-	together.Duet = true
-	return together
+	return newDecision(a, b, m, verdict.Rule{Lower: m.Lower, Band: band}, judgeOf(a.figures(m), b.figures(m), true))
 }
 
 // Sustained reports whether both sides took their load.
 func (d Duet) Sustained() bool { return d.Values[0] > 0 && d.Values[1] > 0 }
 
 // DuetsOf returns the duets of the cells with these IDs, in either order.
+//
+// Deprecated: see [Duet].
 func (m *Manifest) DuetsOf(a, b, metric string) []Duet {
 	return slices.DeleteFunc(slices.Clone(m.Duets), func(d Duet) bool {
 		return d.Metric != metric || d.Cells != [2]string{a, b} && d.Cells != [2]string{b, a}

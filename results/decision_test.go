@@ -60,28 +60,15 @@ func TestQuestions(t *testing.T) {
 	require.Equal(t, [][]int{{0, 1, 2, 3}}, results.Questions(resultstest.Matrix([]string{"async", "sync"}, []int{1, 8}, []int{1})))
 }
 
-// Proves that duets count from the first look on, only if all were sustained, and never as a tie.
+// Proves that the duets of an old manifest are read, and change no verdict.
 func TestDuets(t *testing.T) {
 	cells := sidesOf("1000", "kafka", "ours")
 	run := load(t, write(t, resultstest.Known(cells, 2, func(c results.Cell, round int) resultstest.Truth {
 		return resultstest.Truth{PerS: 1e4, P99US: map[string][]float64{"kafka": {100, 900}, "ours": {900, 100}}[c.Driver][round]}
 	})))
-	for _, c := range []struct {
-		ours []float64
-		want string
-	}{
-		{[]float64{5, 5, 5, 5}, "better"},
-		{[]float64{5, 5, 5}, "undecided"},
-		{[]float64{5, 5, 5, 5, 0}, "undecided"},
-		{[]float64{10, 10, 10, 10}, "undecided"},
-	} {
-		run.Manifest.Duets = nil
-		for _, us := range c.ours {
-			duet := results.Duet{Metric: "p99", Cells: [2]string{cells[1].ID(), cells[0].ID()}, Values: [2]float64{us, 10}}
-			run.Manifest.Duets = append(run.Manifest.Duets, duet)
-		}
-		require.Equal(t, c.want, run.Decisions(run.Summarize())[0].Verdict, c.ours)
-	}
+	duet := fmt.Sprintf(`{"metric": "p99", "cells": [%q, %q], "values": [10, 5]}`, cells[0].ID(), cells[1].ID())
+	require.NoError(t, json.Unmarshal(fmt.Appendf(nil, `{"duets": [%s, %[1]s, %[1]s, %[1]s]}`, duet), run.Manifest))
+	require.Equal(t, "undecided", run.Decisions(run.Summarize())[0].Verdict)
 }
 
 // Proves that an objective is kept only if every round counts and few of all messages were late.

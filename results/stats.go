@@ -285,8 +285,9 @@ type Ratio struct {
 	Band       float64 `json:"band"`
 	// Outcome is the verdict as in a [Decision]; "" without a ratio. Sides of different durability have one too.
 	Outcome string `json:"outcome,omitempty"`
-	Duet    bool   `json:"duet,omitempty"`  // see [Decision]
-	Means   string `json:"means,omitempty"` // see [Decision]
+	// Deprecated: see [Duet].
+	Duet  bool   `json:"duet,omitempty"`
+	Means string `json:"means,omitempty"` // see [Decision]
 }
 
 // PairedRatio compares pairs from the same blocks by their log-ratios b/a.

@@ -22,11 +22,6 @@ func noneBroken(runs ...*results.Run) error {
 
 // brokenParts describes each broken measurement of a run.
 func brokenParts(run *results.Run) (lines []string) {
-	for _, d := range run.Manifest.Duets {
-		if d.Fault != "" {
-			lines = append(lines, d.Fault)
-		}
-	}
 	for _, c := range run.Cells {
 		if len(c.Reps) > 0 && run.Manifest.IsAbsent(c.Cell) {
 			lines = append(lines, c.Cell.ID()+": its system failed during the run")

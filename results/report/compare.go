@@ -324,8 +324,6 @@ func shortVerdict(x *results.CellComparison) string {
 	switch r := x.Ratio; {
 	case r.Outcome == "":
 		return cmp.Or(x.Missing, string(r.Verdict))
-	case r.Duet:
-		return r.Outcome + " (duet: only the order)"
 	case !x.Ranked():
 		return r.Outcome + " (price)"
 	}

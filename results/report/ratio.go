@@ -19,16 +19,15 @@ type judged struct {
 	low, high float64 // 0 after one round
 	outcome   verdict.Outcome
 	lowerWins bool
-	duet      bool
 	means     string // in place of the ratio
 }
 
 func ofDecision(d results.Decision) judged {
-	return judged{d.Ratio, d.Low, d.High, verdict.Outcome(d.Verdict), metricNamed(d.Metric).Lower, d.Duet, d.Means}
+	return judged{d.Ratio, d.Low, d.High, verdict.Outcome(d.Verdict), metricNamed(d.Metric).Lower, d.Means}
 }
 
 func ofRatio(r results.Ratio, m results.Metric) judged {
-	j := judged{r.Value, r.Interval.Lo, r.Interval.Hi, verdict.Outcome(r.Outcome), m.Lower, r.Duet, r.Means}
+	j := judged{r.Value, r.Interval.Lo, r.Interval.Hi, verdict.Outcome(r.Outcome), m.Lower, r.Means}
 	if m.Lower && r.Value > 0 {
 		j.ratio = 1 / j.ratio
 		j.low, j.high = 1/j.high, 1/j.low
@@ -64,9 +63,6 @@ func (j judged) interval() string {
 func (j judged) figures() string {
 	if j.means != "" {
 		return j.means + " on average"
-	}
-	if j.duet {
-		return fmt.Sprintf("%s × (%s; duet: only the order)", ratioOf(j.ratio), j.interval())
 	}
 	return fmt.Sprintf("%s × (%s)", ratioOf(j.ratio), j.interval())
 }

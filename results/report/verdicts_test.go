@@ -35,16 +35,11 @@ func edited(o resultstest.Options, edit func(*results.Rep)) resultstest.Options 
 func TestOneVerdictEverywhere(t *testing.T) {
 	t.Setenv("COLUMNS", "200")
 	const a, b, fixed = "async none", "async none driver=kafka", " rate=1000"
-	duets := known(4, p99(a+fixed, 1, 9, 2, 30), p99(b+fixed, 4))
-	duets.Manifest = func(m *results.Manifest) {
-		duet := results.Duet{Metric: "p99", Cells: [2]string{m.Cells[0].ID(), m.Cells[1].ID()}, Values: [2]float64{6, 3}}
-		m.Duets = slices.Repeat([]results.Duet{duet}, 4)
-	}
 	for want, run := range map[string]resultstest.Options{
-		`better.* 29.8 × \(3.6\d to 24\d\)`:                     known(3, perS(a, 203, 310, 420), perS(b, 10)),
-		`tied.* 1.04 × \(1.04 to 1.04\)`:                        known(2, perS(a, 104), perS(b, 100)),
-		`undecided.* 1.26 × \(`:                                 known(3, p99(a+fixed, 7.9, 19.2, 9.4), p99(b+fixed, 12.6, 7.7, 7.3)),
-		`worse.* 2.00 × \(2.00 to 2.00; duet: only the order\)`: duets,
+		`better.* 29.8 × \(3.6\d to 24\d\)`: known(3, perS(a, 203, 310, 420), perS(b, 10)),
+		`tied.* 1.04 × \(1.04 to 1.04\)`:    known(2, perS(a, 104), perS(b, 100)),
+		`undecided.* 1.26 × \(`:             known(3, p99(a+fixed, 7.9, 19.2, 9.4), p99(b+fixed, 12.6, 7.7, 7.3)),
+		`worse.* 2.00 × \(2.00 to 2.00\)`:   known(4, p99(a+fixed, 8), p99(b+fixed, 4)),
 	} {
 		r := open(t, run)
 		ours, rival, err := r.Run().Split("driver", "ours")

@@ -62,7 +62,25 @@ func newDecision(a, b *CellSummary, m Metric, rule verdict.Rule, judge func(verd
 	if a.figures(m).hasZero() || b.figures(m).hasZero() {
 		d.Means = m.Format(b.mean(m)) + " vs " + m.Format(a.mean(m))
 	}
+	if m.Name == MetricLost && (a.mean(m) == 0) != (b.mean(m) == 0) {
+		d.judge = byLoss(judge, b.mean(m) > 0)
+	}
 	return d.Among(1)
+}
+
+// byLoss judges sides of which only one has lost messages. A single trial proves that it can.
+func byLoss(judge func(verdict.Rule) verdict.Verdict, lostByB bool) func(verdict.Rule) verdict.Verdict {
+	return func(rule verdict.Rule) verdict.Verdict {
+		v := judge(rule)
+		switch {
+		case v.Rounds == 0:
+		case lostByB:
+			v.Outcome = verdict.Worse
+		default:
+			v.Outcome = verdict.Better
+		}
+		return v
+	}
 }
 
 // Among returns the decision as one of k, any of which would prove a claim: a loss to some rival, or a regression in

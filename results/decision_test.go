@@ -100,3 +100,28 @@ func TestObjectiveChecks(t *testing.T) {
 	run.Cells[0].Reps[1].Open.Counts.Late = 1
 	require.Equal(t, "missed", run.Summarize().Objectives()[0].Verdict)
 }
+
+// Proves that one round misses an objective if far too many messages are late, but not by a brief stall.
+func TestGrossMiss(t *testing.T) {
+	cell := sidesOf("1000", "ours")[0].With(map[string]string{results.FactorObjective: "p99:1ms"})
+	run := load(t, write(t, resultstest.Known([]results.Cell{cell}, 1, func(results.Cell, int) resultstest.Truth {
+		return resultstest.Truth{PerS: 1e4, P99US: 1e4}
+	})))
+	for _, c := range []struct {
+		objective string
+		late      float64 // share
+		want      string
+	}{
+		{"p99:1ms", 1, "missed"},
+		{"p99:1ms", 0.15, "missed"},
+		{"p99:1ms", 0.03, "undecided"},
+		{"p99.9:1ms", 0.03, "undecided"},
+		{"p50:1ms", 0.55, "undecided"},
+		{"p50:1ms", 0.95, "missed"},
+	} {
+		run.Cells[0].Cell.Extra[results.FactorObjective] = c.objective
+		open := run.Cells[0].Reps[0].Open
+		open.Counts.Late = int64(c.late * float64(open.Counts.Acked))
+		require.Equal(t, c.want, run.Summarize().Objectives()[0].Verdict, c)
+	}
+}

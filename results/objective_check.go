@@ -63,13 +63,16 @@ func (s *CellSummary) checkObjective() ObjectiveCheck {
 
 	var logRatios []float64
 	var late, messages int64
+	gross := true // in every round
 	for _, rep := range s.counted {
 		if us := rep.Open.latencyOf(goal); us > 0 {
 			logRatios = append(logRatios, math.Log(us/check.LimitUS))
 		}
 		failed := rep.Open.Counts.FailedTotal()
 		late += rep.Open.Counts.Late + failed
-		messages += rep.Open.latencies(goal).N + failed
+		all := rep.Open.latencies(goal).N + failed
+		messages += all
+		gross = gross && grossMiss(goal, rep.Open.Counts.Late+failed, all)
 	}
 	v := verdict.Rule{Lower: true, NoTie: true}.Paired(logRatios)
 	check.LatencyUS = v.Ratio * check.LimitUS
@@ -83,6 +86,9 @@ func (s *CellSummary) checkObjective() ObjectiveCheck {
 	case goal.Percentile == 100 && late > 0:
 		check.Verdict = ObjectiveMissed
 		check.Why = countOf(late, "message") + " exceeded the limit"
+	case gross:
+		check.Verdict = ObjectiveMissed
+		check.Why = FormatSig3(100*lateShare) + " % of all messages exceeded the limit"
 	case v.Outcome != verdict.Better:
 	case s.Valid < s.Reps:
 		check.Why = fmt.Sprintf("%d of %d rounds are broken", s.Reps-s.Valid, s.Reps)
@@ -94,6 +100,15 @@ func (s *CellSummary) checkObjective() ObjectiveCheck {
 		check.Verdict = ObjectiveKept
 	}
 	return check
+}
+
+// grossMiss reports whether a round had so many late messages that it needs no interval: ten times the allowed share, and
+// at least a tenth, which a brief stall does not explain. A low percentile has no room for ten times, and takes half the rest.
+func grossMiss(goal factor.Goal, late, messages int64) bool {
+	const leastLate = 10
+	allowed := 1 - goal.Percentile/100
+	gross := min(max(10*allowed, 0.1), (1+allowed)/2)
+	return late >= leastLate && float64(late) >= gross*float64(messages)
 }
 
 // goal returns the objective of the cell.

@@ -48,7 +48,7 @@ func TestCompareFaults(t *testing.T) {
 		"A loses":       {lossy, safe, "B is better in lost messages: 0 vs 600 on average", 0, 0},
 		"both lose":     {lossy, lossy, "B is tied in lost messages: 1.00 ×", 0, 0},
 		"one round":     {safe[:1], safe[:1], "B is undecided in lost messages: 0 vs 0", 3, 3},
-		"B loses once":  {safe, []results.Fault{trial(1, 0), trial(1, 0), trial(1, 30)}, "undecided in lost messages: 10 vs 0", 0, 3},
+		"B loses once":  {safe, []results.Fault{trial(1, 0), trial(1, 0), trial(1, 30)}, "worse in lost messages: 10 vs 0", 0, 1},
 		"B stays down":  {safe, []results.Fault{trial(0.1, 0), trial(0.1, 0), {Unread: 9}}, "B has rounds in which sends did not resume", 3, 3},
 	} {
 		t.Run(name, func(t *testing.T) {

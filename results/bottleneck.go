@@ -60,7 +60,25 @@ const (
 	busyThread     = 0.7 // a process that uses less has no thread that limits it
 )
 
+// Even a generator that is short of CPU sends more than this.
+const (
+	easyPerS      = 1000
+	easyBytesPerS = 10 << 20
+)
+
+// awaitsTarget reports whether the producers spent their time waiting for responses. The CPU time of the generator is
+// then that of its idle threads.
+func (e *evidence) awaitsTarget() bool {
+	inFlight := e.Throughput.AckedPerS * e.Latency.Service.Mean / 1e6
+	easy := e.Throughput.AckedPerS < easyPerS && e.Throughput.BodyBytesPerS < easyBytesPerS
+	loneSync := e.Load.Outstanding == 1 && e.cell.Flush == "sync"
+	return e.cell.Stores() && (easy || loneSync) && inFlight >= waitShare*float64(e.Load.Outstanding)
+}
+
 func (e *evidence) generator() (Bottleneck, string) {
+	if e.awaitsTarget() {
+		return "", ""
+	}
 	res := e.Resources
 	if used := share(res.GenCPUS, res.GenCores*e.spanS()); used != nil && *used > gateGenCPU {
 		return BottleneckGenerator, fmt.Sprintf("generator used %s of its CPU", FormatPercent(*used))

@@ -36,3 +36,18 @@ func TestBottleneckNeedsEvidence(t *testing.T) {
 		require.Equal(t, c.want, got, "%s: %s", name, why)
 	}
 }
+
+// Proves that a busy machine does not make the generator the limit of producers that wait for a slow sync.
+func TestWaitingProducersAreNoBottleneck(t *testing.T) {
+	for _, producers := range []int{1, 64} {
+		r := &Result{
+			Part: PartClosed, MeasuredS: 1, Load: Load{Outstanding: producers}, Throughput: Throughput{AckedPerS: 5 * float64(producers)},
+			Resources: Resources{SpanS: 1, ForeignCPUS: new(1.5), ProcWaitS: new(0.8)},
+		}
+		for serviceUS, blamed := range map[float64]bool{200e3: false, 1e3: true} {
+			r.Latency.Service.Mean = serviceUS
+			got, why := attribute(Cell{Driver: "wire", Flush: "sync", Repl: "none"}, r, &Env{Host: Host{CPUs: 2}}, Limits{})
+			require.Equal(t, blamed, got == BottleneckGenerator, why)
+		}
+	}
+}

@@ -25,6 +25,7 @@ func Gather(dir string, runs ...*Run) *Store {
 	m.Absent = nil
 	m.Searches = nil
 	m.Duets = nil
+	m.Floors = nil
 	m.Notes = nil
 	m.BudgetS = 0
 	all := &Run{Dir: dir, Manifest: &m}
@@ -43,6 +44,12 @@ func Gather(dir string, runs ...*Run) *Store {
 			}
 			origins[cell.ID()] = run.Manifest
 			s.addRounds(cell, run.Dir, c.Reps)
+			for _, floor := range run.Manifest.Floors {
+				if slices.Contains(floor.Cells, c.Cell.ID()) {
+					floor.Cells = []string{cell.ID()} // it may have another ID now
+					m.Floors = append(m.Floors, floor)
+				}
+			}
 		}
 	}
 	m.Reps = len(m.Order)

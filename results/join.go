@@ -19,6 +19,7 @@ func Join(dir string, parts []*Store) (*Store, error) {
 			all = &first
 			all.Order = nil
 			all.Reps = 0
+			all.Floors = nil
 			if out, err = Create(dir, all); err != nil {
 				return nil, err
 			}
@@ -44,6 +45,7 @@ func Join(dir string, parts []*Store) (*Store, error) {
 
 		all.Order = append(all.Order, m.Order...)
 		all.Reps += m.Reps
+		all.Floors = append(all.Floors, m.Floors...)
 		all.include(m)
 	}
 

@@ -1,6 +1,7 @@
 package results_test
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"testing"
@@ -65,4 +66,29 @@ func TestJoinKeepsALaterAbsence(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, m.Absent, run.Manifest.Absent)
 	require.Equal(t, m.Notes, run.Manifest.Notes)
+}
+
+// Proves that joining, archiving and gathering keep the curves and the floors of all parts.
+func TestCurvesAndFloorsAreKept(t *testing.T) {
+	o := smallest()
+	o.Edit = func(r *results.Rep) { r.Curve = []results.LoadPoint{{OfferedPerS: 100}} }
+	o.Manifest = func(m *results.Manifest) { m.Floors = []results.Floor{{Cells: []string{m.Cells[0].ID()}}} }
+	a, b := write(t, o), write(t, o)
+	joined, err := results.Join(filepath.Join(t.TempDir(), "joined"), []*results.Store{a, b})
+	require.NoError(t, err)
+
+	var packed bytes.Buffer
+	dir := t.TempDir()
+	require.NoError(t, joined.Archive(&packed, 1<<20))
+	require.NoError(t, results.Unpack(&packed, dir))
+	unpacked, err := results.Open(dir)
+	require.NoError(t, err)
+
+	for _, st := range []*results.Store{joined, unpacked, results.Gather(filepath.Dir(dir), load(t, a), load(t, b))} {
+		run := load(t, st)
+		last := run.Cells[len(run.Cells)-1]
+		require.Len(t, run.Manifest.Floors, 2)
+		require.Equal(t, []string{last.Cell.ID()}, run.Manifest.Floors[1].Cells)
+		require.Len(t, last.Reps[0].Curve, 1)
+	}
 }

@@ -218,7 +218,32 @@ func shows(m Metric, x, y *CellSummary, asked bool) bool {
 
 // decideAcross judges cell y of run b against cell x of run a. Parts of one run get the verdict of that run.
 func decideAcross(a, b *Run, x, y *CellSummary, m Metric, band float64) Decision {
+	if unlikeLoads(x, y, m) {
+		return newDecision(x, y, m, verdict.Rule{Band: band}, judgeOf(nil, nil, true))
+	}
 	return newDecision(x, y, m, verdict.Rule{Lower: m.Lower, Band: band}, judgeOf(x.figures(m), y.figures(m), sameBlocks(a, b)))
+}
+
+// unlikeLoads reports whether two latencies have neither about the same load, nor about the same share of their own
+// throughput. That happens with [RateEqual], which depends on the other cells of each run.
+func unlikeLoads(x, y *CellSummary, m Metric) bool {
+	const alike = 0.25
+	if m.Unit != "us" || m.ofTrial || x.Part != PartOpen {
+		return false
+	}
+	equal := func(s *CellSummary) bool { return s.counted[0].Open.Load.RateFrom == RateEqual }
+	return (equal(x) || equal(y)) && !near(x.Offered, y.Offered, alike) && !near(x.utilisation(), y.utilisation(), alike)
+}
+
+// utilisation returns the load of an open part as a share of the cell's throughput; 0 if that was not measured.
+func (s *CellSummary) utilisation() float64 {
+	var full []float64
+	for _, rep := range s.counted {
+		if rep.Closed != nil {
+			full = append(full, rep.Closed.RatePerS())
+		}
+	}
+	return finite(s.Offered / Median(full))
 }
 
 func sameRun(a, b *Run) bool {
@@ -433,6 +458,10 @@ func compareCell(x, y *CellSummary, m Metric, d Decision, paired bool, opt Compa
 	cc.B = side("B", y)
 
 	cc.Ratio = d.ratio(paired)
+	if cc.Missing == "" && unlikeLoads(x, y, m) {
+		cc.Missing = "different loads"
+		warn("latencies were measured at different loads: give both runs the same --rate")
+	}
 	if cc.Ratio.N == 0 && cc.Missing == "" {
 		cc.Missing = "no samples"
 		warn("too few samples for %s", m.Title())

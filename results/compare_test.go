@@ -250,3 +250,25 @@ func TestPowerCutsDoNotCompareSpeed(t *testing.T) {
 	asked := compare(t, run, run, results.CompareOptions{Metrics: []results.Metric{tput}}).Cells[0]
 	require.Contains(t, strings.Join(asked.Warnings, "; "), "simulated drive")
 }
+
+// Proves that a latency has no ratio if a slower cell of its run has set its load, but keeps it at half its own throughput.
+func TestLatencyAtAnotherLoad(t *testing.T) {
+	at := func(offered, full float64) resultstest.Options {
+		o := smallest()
+		o.Edit = func(r *results.Rep) {
+			r.Closed.Throughput.AckedPerS = full
+			r.Open.Load.RateFrom = results.RateEqual
+			r.Open.Throughput = results.Throughput{OfferedPerS: offered, AckedPerS: offered}
+		}
+		return o
+	}
+	for _, c := range []struct {
+		b       resultstest.Options
+		missing string
+	}{{at(1e3, 1e4), "different loads"}, {at(1e3, 2e3), ""}, {at(5e3, 4e4), ""}} {
+		p50 := compare(t, at(5e3, 1e4), c.b, results.CompareOptions{}).Cells[1]
+		require.Equal(t, "p50", p50.Metric.Name)
+		require.Equal(t, c.missing, p50.Missing)
+		require.Equal(t, c.missing == "", p50.Ranked())
+	}
+}

@@ -20,8 +20,34 @@ const (
 	groupOutput = "Output" // these flags do not change what is measured
 )
 
-// commonFlags come first in the help of run.
-var commonFlags = strings.Fields("flush repl topics size rate objective set driver broker dir budget duration reps out dry-run")
+// commonFlags are those of run --help. Of flags that overlap, it has one.
+var commonFlags = strings.Fields(`flush repl topics size producers consumers rate objective fault set driver load broker target dir
+	quick budget reps duration out resume dry-run`)
+
+// helpAll is the flag that prints the help with every flag, as in the servers.
+const helpAll = "help-all"
+
+// addHelpAll adds that flag. The rare flags are hidden without it.
+func addHelpAll(cmd *cobra.Command, rare ...string) {
+	fl := cmd.Flags()
+	hide := func(hidden bool) {
+		for _, name := range rare {
+			fl.Lookup(name).Hidden = hidden
+		}
+	}
+	hide(true)
+	fl.BoolFunc(helpAll, "list all flags", func(string) error {
+		hide(false)
+		return fl.Set("help", "true")
+	})
+}
+
+// groupHelp gives a command that takes factors a help with its common flags, and one with all flags in their groups.
+func groupHelp(cmd *cobra.Command, common []string, stdout io.Writer) {
+	addHelpAll(cmd)
+	endGroup(cmd.Flags(), groupOutput)
+	cmd.SetUsageFunc(func(cmd *cobra.Command) error { return writeUsage(cmd, common, report.Width(stdout)) })
+}
 
 // endGroup puts the flags that have no group yet into this one.
 func endGroup(fl *pflag.FlagSet, group string) {
@@ -60,7 +86,13 @@ func writeUsage(cmd *cobra.Command, common []string, width int) error {
 	for _, name := range common {
 		flag(cmd.Flags().Lookup(name))
 	}
-	for _, group := range []string{factor.Storage, factor.Producers, factor.Consumers, factor.Systems, groupMethod, groupOutput} {
+	var groups []string
+	if cmd.Flags().Changed(helpAll) {
+		groups = []string{factor.Storage, factor.Producers, factor.Consumers, factor.Systems, groupMethod, groupOutput}
+	} else {
+		flag(cmd.Flags().Lookup(helpAll))
+	}
+	for _, group := range groups {
 		fmt.Fprintf(&b, "\n%s:\n", group)
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
 			if groupOf(f) == group && !f.Hidden && !slices.Contains(common, f.Name) {
@@ -70,15 +102,19 @@ func writeUsage(cmd *cobra.Command, common []string, width int) error {
 	}
 
 	b.WriteString("\nDrivers:\n")
-	entry(factor.Embedded, "rmq's engine in this process")
-	entry("other logs", strings.Join(factor.Log.Drivers(), ", "))
 	entry("wire, ours, grpc", "rmq's brokers under raw requests, its Go client, gRPC")
 	entry("other brokers", strings.Join(slices.DeleteFunc(peerNames(), factor.IsRMQ), ", ")+", exec:PROGRAM")
 	entry(rocketmq.JavaOnRMQ.Name(), "rmq under Apache's Java client, to compare with rocketmq-java")
-	entry("null, null-server", "the load generator alone, and with the network")
-	b.WriteString("\nLoads:\n")
-	for _, load := range factor.Loads {
-		entry(load.Name, load.Help)
+	if cmd.Name() == "run" { // faults need brokers
+		entry(factor.Embedded, "rmq's engine in this process")
+		entry("other logs", strings.Join(factor.Log.Drivers(), ", "))
+		entry("null, null-server", "the load generator alone, and with the network")
+	}
+	if groups != nil || slices.Contains(common, "load") {
+		b.WriteString("\nLoads:\n")
+		for _, load := range factor.Loads {
+			entry(load.Name, load.Help)
+		}
 	}
 	_, err := io.WriteString(cmd.OutOrStderr(), b.String())
 	return err

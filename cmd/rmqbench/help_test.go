@@ -2,9 +2,11 @@ package main
 
 import (
 	"io"
+	"regexp"
 	"strings"
 	"testing"
 
+	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 
 	"rmq/cmd/internal/helptest"
@@ -26,4 +28,31 @@ func TestHelpListsFormats(t *testing.T) {
 	for _, format := range report.ExportFormats() {
 		require.Contains(t, help.String(), "\n  "+format+"  ")
 	}
+}
+
+// Proves that --help has the common flags, and --help-all every flag that the command can use.
+func TestHelpAll(t *testing.T) {
+	t.Setenv("COLUMNS", "80")
+	listed := func(args ...string) (names []string) {
+		var help strings.Builder
+		require.Equal(t, exitOK, realMain(args, &help, io.Discard))
+		helptest.Text(t, help.String(), 80)
+		for _, m := range regexp.MustCompile(`(?m)^ {2,6}--([a-z-]+)`).FindAllStringSubmatch(help.String(), -1) {
+			names = append(names, m[1])
+		}
+		return names
+	}
+	require.Less(t, len(listed("run", "--help")), 25)
+	all := listed("--help-all")
+	newRunCmd(io.Discard, io.Discard).Flags().VisitAll(func(f *pflag.Flag) {
+		if f.Name != "smoke" {
+			require.Contains(t, all, f.Name)
+		}
+	})
+	for command, rare := range map[string]string{"run": "against", "report": "publish", "failover": "other-trials", "powercut": "add"} {
+		require.NotContains(t, listed(command, "--help"), rare)
+		require.Contains(t, listed(command, "--help-all"), rare)
+	}
+	require.NotContains(t, listed("failover", "--help-all"), "retain")
+	require.NotContains(t, listed("powercut", "--help-all"), "masters")
 }

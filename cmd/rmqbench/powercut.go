@@ -57,6 +57,7 @@ A system that breaks its guarantee gets three trials. Needs root and /dev/fuse.`
 	}
 
 	f.borrow(cmd, stdout, "driver flush repl write set trials duration size dir out dry-run", "duration timeout disk also dry-run")
+	f.hide("target cluster " + factor.Named(factor.Disposable).Flag())
 	f.redefine("driver", factor.Ours, "`systems` to measure, see Drivers")
 	f.redefine("flush", "async,sync", "")
 	f.redefine("queues", "4", "")

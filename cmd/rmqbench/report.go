@@ -85,6 +85,7 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 		"with --publish: `name` of the generated section that gets the summary, even for a run of rmq alone; "+
 			"a section \""+overviewSection+"\" of the page is made from all its runs")
 	cmd.Flags().StringVar(&publish.overview, "overview", "", "with --publish: another `page` that gets the section \""+overviewSection+"\", such as README.md")
+	addHelpAll(cmd, "publish", "section", "overview")
 	return cmd
 }
 

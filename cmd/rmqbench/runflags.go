@@ -12,7 +12,6 @@ import (
 	"rmq/bench"
 	"rmq/bench/driver/wire"
 	"rmq/internal/factor"
-	"rmq/results/report"
 )
 
 // runFlags are the flags of run.
@@ -70,7 +69,7 @@ A flag with a plural value takes a list. Each combination is a cell, with its th
 		},
 	}
 	f.declare(cmd.Flags())
-	cmd.SetUsageFunc(func(cmd *cobra.Command) error { return writeUsage(cmd, commonFlags, report.Width(stdout)) })
+	groupHelp(cmd, commonFlags, stdout)
 	return cmd
 }
 

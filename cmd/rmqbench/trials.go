@@ -21,7 +21,6 @@ import (
 	"rmq/internal/factor"
 	"rmq/internal/host"
 	"rmq/results"
-	"rmq/results/report"
 )
 
 // trialFlags are the flags of a command that wraps run --fault. Each row of its table is a run, and each round a trial.
@@ -42,9 +41,16 @@ func (f *trialFlags) borrow(cmd *cobra.Command, stdout io.Writer, common, more s
 	for name := range strings.FieldsSeq("set segment seed out label " + more) {
 		cmd.Flags().AddFlag(f.all.Lookup(name))
 	}
-	f.all.Lookup(results.FactorObjective).Hidden = true // planTrials names the command that takes it
+	f.hide("objective retain tier backlog drop-cache masters path")
 	f.redefine("out", "", "`directory` for the results (default results/"+cmd.Name()+"-TIME)")
-	cmd.SetUsageFunc(func(cmd *cobra.Command) error { return writeUsage(cmd, strings.Fields(common), report.Width(stdout)) })
+	groupHelp(cmd, strings.Fields(common), stdout)
+}
+
+// hide takes flags that the command rejects out of its help. They still parse, so that the error can give the reason.
+func (f *trialFlags) hide(names string) {
+	for name := range strings.FieldsSeq(names) {
+		f.all.Lookup(name).Hidden = true
+	}
 }
 
 // redefine gives a flag of run another default and, unless it is empty, another help.

@@ -60,7 +60,7 @@ With --driver it is rmqbench run --fault=kill on any system: each trial kills th
 		Example: `  rmqbench failover --repl=raft --trials=100 --rate=50%
   rmqbench failover --repl=raft --flush=sync --events=kill,stop --rate=2000
   rmqbench failover --flush=sync --events=mtu,slow-leader-disk,slow-all-disks --trials=5 --rate=1000
-  rmqbench failover --driver=ours,kafka,nats --trials=5`,
+  rmqbench failover --driver=rmq,kafka,nats --trials=5`,
 		Args: args(cobra.NoArgs, "no arguments, only flags"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			f.systems = f.text("driver") != ""

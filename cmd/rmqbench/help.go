@@ -102,7 +102,8 @@ func writeUsage(cmd *cobra.Command, common []string, width int) error {
 	}
 
 	b.WriteString("\nDrivers:\n")
-	entry("wire, ours, grpc", "rmq's brokers under raw requests, its Go client, gRPC")
+	entry("rmq", "rmq's brokers under its Go client; results call it ours")
+	entry("wire, grpc", "the same brokers under raw requests, and under gRPC")
 	entry("other brokers", strings.Join(slices.DeleteFunc(peerNames(), factor.IsRMQ), ", ")+", exec:PROGRAM")
 	entry(rocketmq.JavaOnRMQ.Name(), "rmq under Apache's Java client, to compare with rocketmq-java")
 	if cmd.Name() == "run" { // faults need brokers

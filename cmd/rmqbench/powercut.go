@@ -47,7 +47,7 @@ Each system gets a drive with a write cache. After --duration of load all its no
 			`may be lost in any order. The nodes restart, and every message is read back.
 
 A system that breaks its guarantee gets three trials. Needs root and /dev/fuse.`,
-		Example: `  rmqbench powercut --driver=ours,kafka,nats --flush=async,sync
+		Example: `  rmqbench powercut --driver=rmq,kafka,nats --flush=async,sync
   rmqbench powercut --write=mmap,direct --repl=sync
   rmqbench powercut --flush=async --set flushIntervalCommitLog=10,500 --trials=10`,
 		Args: args(cobra.NoArgs, "no arguments, only flags"),
@@ -58,7 +58,7 @@ A system that breaks its guarantee gets three trials. Needs root and /dev/fuse.`
 
 	f.borrow(cmd, stdout, "driver flush repl write set trials duration size dir out dry-run", "duration timeout disk also dry-run")
 	f.hide("target cluster " + factor.Named(factor.Disposable).Flag())
-	f.redefine("driver", factor.Ours, "`systems` to measure, see Drivers")
+	f.redefine("driver", "rmq", "`systems` to measure, see Drivers")
 	f.redefine("flush", "async,sync", "")
 	f.redefine("queues", "4", "")
 	f.redefine("producers", "8", "")

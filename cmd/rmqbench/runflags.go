@@ -62,7 +62,7 @@ A flag with a plural value takes a list. Each combination is a cell, with its th
   rmqbench --broker=old/mqbroker,bin/mqbroker
   rmqbench --set flushIntervalCommitLog=10,500
   rmqbench --repl=none,sync,raft --rate=5000 --objective=p99:20ms
-  rmqbench --driver=ours,kafka --load=streaming`,
+  rmqbench --driver=rmq,kafka --load=streaming`,
 		Args: args(cobra.NoArgs, "no arguments, only flags"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return runBench(cmd.Context(), &f, stdout, stderr)

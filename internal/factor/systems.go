@@ -124,4 +124,12 @@ func lacksProperties(driver string) bool {
 // takesLinger includes the programs of users, which get the time and may ignore it.
 func takesLinger(driver string) bool { return Lingers.Of(driver) || External.Of(driver) }
 
+// parseDriver accepts the name that reports give to [Ours]. Results keep the old one, so that their cells still match.
+func parseDriver(text string) (string, error) {
+	if text == driverLabel(Ours) {
+		return Ours, nil
+	}
+	return text, nil
+}
+
 func driverLabel(driver string) string { return cmp.Or(SystemOf(driver).label, driver) }

@@ -41,7 +41,7 @@ var (
 var Table = []*Factor{
 	{
 		Name: "driver", Group: Systems, Help: "`systems` to measure, see Drivers (default embedded, or wire if a flag needs brokers)",
-		label: driverLabel, Always: true,
+		parse: parseDriver, label: driverLabel, Always: true,
 	},
 	{
 		Name: "write", Group: Storage, Help: "write `modes`: " + strings.Join(Writes, ", "),

@@ -30,6 +30,7 @@ func newCompareCmd(stdout, stderr io.Writer) *cobra.Command {
   rmqbench compare results/modes --by=repl=raft,sync
   rmqbench compare results/powercut --by=write`,
 		Long: `Compare run B with run A, cell by cell: better, worse, tied or undecided, with the ratio and its 99 % interval.
+Below four rounds it prints only the figures and their ratio.
 
 With --fail-if-slower=5% it exits 1 when B is shown to be slower by more than that, 0 when it is shown not to be,
 and 3 without a verdict, as after one round.

@@ -96,7 +96,7 @@ func knownSpeeds(c results.Cell, round int) resultstest.Truth {
 	switch {
 	case c.Driver == "kafka" && c.Flush == "sync" && c.Repl == "none":
 		t.PerS = 400e3
-	case c.Driver == "nats" && c.Flush == "async" && c.Repl == "raft" && round == 1:
+	case c.Driver == "nats" && c.Flush == "async" && c.Repl == "raft" && round%2 == 1:
 		t.PerS = 210e3 // its spread reaches rmq
 	case c.Driver == "pulsar":
 		t.PerS = 40e3
@@ -121,7 +121,7 @@ func knownReport(t *testing.T) (dir string, brokers *results.Store) {
 	t.Helper()
 	dir = t.TempDir()
 	write := func(step string, more ...results.Cell) *results.Store {
-		st, err := resultstest.Write(filepath.Join(dir, step), resultstest.Known(append(plannedCells(t, step), more...), 2, knownSpeeds))
+		st, err := resultstest.Write(filepath.Join(dir, step), resultstest.Known(append(plannedCells(t, step), more...), 4, knownSpeeds))
 		require.NoError(t, err)
 		return st
 	}

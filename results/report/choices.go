@@ -109,8 +109,8 @@ func (f *field) sentence(c choice) string {
 // caveats returns the limits of the advice.
 func (f *field) caveats() []string {
 	for _, m := range f.modes {
-		if slices.ContainsFunc(m.cells, func(v *cellView) bool { return v.any().Valid < 2 }) {
-			return append(slices.Clone(f.notes), "One round has no spread: read the order as a first look.")
+		if slices.ContainsFunc(m.cells, func(v *cellView) bool { return v.any().Valid < verdict.FirstLook }) {
+			return append(slices.Clone(f.notes), tooFewRounds+": read the order as a first look.")
 		}
 	}
 	return f.notes

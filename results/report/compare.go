@@ -215,6 +215,13 @@ func rankSentence(x *results.CellComparison, cells int) string {
 	if cells > 1 {
 		by += fmt.Sprintf(" of %d cells", cells)
 	}
+	switch {
+	case j.outcome != "":
+	case j.means != "":
+		return fmt.Sprintf("B vs A in %s: %s, by %s.", x.Metric.Title(), j.figures(), by)
+	default:
+		return fmt.Sprintf("B has %s × the %s of A, by %s.", ratioOf(j.ratio), x.Metric.Title(), by)
+	}
 	return fmt.Sprintf("B is %s in %s: %s, by %s.", j.outcome, x.Metric.Title(), j.figures(), by)
 }
 
@@ -249,7 +256,7 @@ func compareTables(c *results.Comparison) (blocks []page.Part) {
 
 		// With a single cell, all metrics share the table that the first one begins.
 		if !single || t == nil {
-			t = &page.Table{Class: "card values"}
+			t = &page.Table{}
 			title := metricTitle(m)
 			if single {
 				title = rows[0].Name
@@ -274,6 +281,10 @@ func compareTables(c *results.Comparison) (blocks []page.Part) {
 				row.Left(f, levels[i])
 			}
 			ratioColumns(row, name, x)
+		}
+		// A phone hides columns of this class by their places.
+		if slices.ContainsFunc(rows, func(x *results.CellComparison) bool { return ofRatio(x.Ratio, m).high > 0 }) {
+			t.Class = "card values"
 		}
 	}
 	return blocks
@@ -301,29 +312,34 @@ func ratioColumns(row *page.Row, name string, x *results.CellComparison) {
 		return value(v)
 	}
 
-	// A cell without a ratio keeps these.
+	// A cell without a ratio keeps this.
 	ratio := "–"
-	spread := ""
-	if j := ofRatio(x.Ratio, x.Metric); j.ratio > 0 {
+	j := ofRatio(x.Ratio, x.Metric)
+	if j.ratio > 0 {
 		ratio = ratioOf(j.ratio)
-		spread = j.interval()
 	}
 
 	row.Right("A", side(x.A))
 	row.Right("B", side(x.B))
 	row.Right("ratio", ratio)
-	row.Left("99 %", spread)
-	row.Left("verdict", shortVerdict(x))
+	if j.high > 0 {
+		row.Left("99 %", j.interval())
+	}
+	if word := shortVerdict(x); word != "" {
+		row.Left("verdict", word)
+	}
 
 	line := fmt.Sprintf("%s: %s → %s, %s", name, side(x.A), side(x.B), longVerdict(x))
 	row.Table.Narrow = append(row.Table.Narrow, line)
 }
 
-// shortVerdict returns the verdict in the words of a table.
+// shortVerdict returns the verdict in the words of a table; "" with too few rounds.
 func shortVerdict(x *results.CellComparison) string {
 	switch r := x.Ratio; {
 	case r.Outcome == "":
 		return cmp.Or(x.Missing, string(r.Verdict))
+	case ofRatio(r, x.Metric).outcome == "":
+		return ""
 	case !x.Ranked():
 		return r.Outcome + " (price)"
 	}
@@ -382,8 +398,15 @@ func compareNotes(c *results.Comparison) []string {
 	if more := len(notes) - mostNotes; more > 0 {
 		notes = append(notes[:mostNotes], fmt.Sprintf("%d more notes stand in --format=json.", more))
 	}
-	if slices.ContainsFunc(c.Cells, func(x *results.CellComparison) bool { return x.Decides && x.Ratio.Outcome == string(verdict.Undecided) }) {
-		notes = append(notes, "An undecided verdict needs more rounds: measure both sides in one run, and leave out --reps or raise --budget.")
+	has := func(outcome verdict.Outcome) bool {
+		return slices.ContainsFunc(c.Cells, func(x *results.CellComparison) bool {
+			return x.Decides && x.Ratio.N > 0 && ofRatio(x.Ratio, x.Metric).outcome == outcome
+		})
+	}
+	if has(verdict.Undecided) {
+		notes = append(notes, "An undecided verdict needs more rounds: measure both sides in one run, or raise --reps.")
+	} else if has("") {
+		notes = append(notes, tooFewRounds+": measure both sides in one run, or raise --reps.")
 	}
 	return notes
 }

@@ -86,10 +86,10 @@ func TestCompareAnswer(t *testing.T) {
 	}{
 		{one(6), slower(one(6), 0.8), "B is worse in throughput: 0.80 × (0.80 to 0.80), by 6 rounds."},
 		{one(6), slower(one(6), 2), "B is better in throughput: 2.00 × (2.00 to 2.00), by 6 rounds."},
-		{one(3), slower(one(3), 0.8), "B is worse in throughput: 0.80 × (0.80 to 0.80), by 3 rounds."},
-		{one(1), slower(one(1), 2), "B is undecided in throughput: 2.00 × (one round), by 1 round."},
+		{one(3), slower(one(3), 0.8), "B has 0.80 × the throughput of A, by 3 rounds."},
+		{one(1), slower(one(1), 2), "B has 2.00 × the throughput of A, by 1 round."},
 		{one(6), one(6), "B is tied in throughput: 1.00 × (1.00 to 1.00), by 6 rounds."},
-		{one(2), one(2), "B is tied in throughput: 1.00 × (1.00 to 1.00), by 2 rounds."},
+		{one(4), one(4), "B is tied in throughput: 1.00 × (1.00 to 1.00), by 4 rounds."},
 		{one(6), slower(one(6), 0.8, 1.25), "B is undecided in throughput: 1.00 × (0.67 to 1.50), by 6 rounds."},
 		{four, odd, "B is tied in throughput: 1.02 × (1.02 to 1.02), by 7 rounds of 4 cells. By cell: ×0.50 to ×1.30."},
 		{one(6), memory, "B is tied in throughput: 1.00 × (1.00 to 1.00), by 6 rounds. " +

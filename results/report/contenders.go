@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -256,7 +257,7 @@ func (m *mode) score() float64 {
 	return mean
 }
 
-// outcomes returns the verdicts on m against other, one for each setting. One round has no verdict: the advice then
+// outcomes returns the verdicts on m against other, one for each setting. Too few rounds have no verdict: the advice then
 // follows the order of the figures, and calls that a first look.
 func (f *field) outcomes(m, other *mode) map[verdict.Outcome]bool {
 	if !m.sustained() || !other.sustained() {
@@ -275,10 +276,10 @@ func (f *field) outcomes(m, other *mode) map[verdict.Outcome]bool {
 	for i, v := range m.cells {
 		d := f.run.Decide(part(other.cells[i]), part(v), metric)
 		j := ofDecision(d)
-		if d.Rounds == 1 && j.lead(j.ratio) > 1 {
+		if j.outcome == "" && j.ratio > 0 && j.lead(j.ratio) > 1 {
 			j.outcome = verdict.Better
 		}
-		found[j.outcome] = true
+		found[cmp.Or(j.outcome, verdict.Undecided)] = true
 	}
 	return found
 }

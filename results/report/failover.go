@@ -494,7 +494,7 @@ func CompareFailover(w io.Writer, format string, a, b *results.Failover, cs []*r
 	}
 
 	if slices.ContainsFunc(cs, func(x *results.FailoverComparison) bool { return x.Ratio.Verdict == results.Inconclusive }) {
-		notes = append(notes, "An undecided verdict needs more trials: raise --trials.")
+		notes = append(notes, "A verdict needs more trials: raise --trials.")
 	}
 
 	describe := func(f *results.Failover) string {

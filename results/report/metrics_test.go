@@ -43,11 +43,11 @@ func TestCompareFaults(t *testing.T) {
 		want             string
 		byOutage, byLoss int // exit codes
 	}{
-		"neither loses": {safe, safe, "B is tied in lost messages: 0 vs 0 on average", 0, 0},
+		"neither loses": {safe, safe, "B vs A in lost messages: 0 vs 0 on average", 0, 0},
 		"B loses":       {safe, lossy, "B is worse in lost messages: 600 vs 0 on average", 1, 1},
 		"A loses":       {lossy, safe, "B is better in lost messages: 0 vs 600 on average", 0, 0},
-		"both lose":     {lossy, lossy, "B is tied in lost messages: 1.00 ×", 0, 0},
-		"one round":     {safe[:1], safe[:1], "B is undecided in lost messages: 0 vs 0", 3, 3},
+		"both lose":     {lossy, lossy, "B has 1.00 × the lost messages", 0, 0},
+		"one round":     {safe[:1], safe[:1], "B vs A in lost messages: 0 vs 0", 3, 3},
 		"B loses once":  {safe, []results.Fault{trial(1, 0), trial(1, 0), trial(1, 30)}, "worse in lost messages: 10 vs 0", 0, 1},
 		"B stays down":  {safe, []results.Fault{trial(0.1, 0), trial(0.1, 0), {Unread: 9}}, "B has rounds in which sends did not resume", 3, 3},
 	} {

@@ -89,10 +89,10 @@ func TestNeighbourIsCompared(t *testing.T) {
 	}
 
 	served := steps(0)
-	require.Len(t, said(t, served, "x 2 vs x 1: better in modest producer's p99, 0.25 ×"), 1)
+	require.Len(t, said(t, served, "x 2 vs x 1: modest producer's p99, 0.25 ×"), 1)
 	require.InDelta(t, 4, compared(served).Ratio.Value, 0.01)
 
 	rejected := steps(1)
-	require.Empty(t, said(t, rejected, "in modest"))
+	require.Empty(t, said(t, rejected, "1: modest"))
 	require.Equal(t, results.NotComparable, compared(rejected).Ratio.Verdict)
 }

@@ -25,6 +25,7 @@ type Contest struct {
 
 	Verdict string // of rmq: better than each rival, worse than one, tied or undecided
 	Ratio   string // of rmq's figure to Rival's, with its interval
+	Rounds  int    // of that ratio; pages show no verdict below four
 	Caveat  string // on sides whose figures may be too low, or are missing
 
 	what     string // the figure and the load
@@ -58,6 +59,7 @@ func (t *systemsTable) contest(f figure, entries []entry, failed []system) (c Co
 		Verdict:  s.decision.Verdict,
 		Ratio:    s.figures(),
 		Caveat:   strings.Join(s.caveats, "; "),
+		Rounds:   s.decision.Rounds,
 		decision: s.decision,
 	}
 	if j := ofDecision(s.decision); j.ratio > 0 {
@@ -118,6 +120,9 @@ func ContestRows(runs []*Renderer, subject func(Contest) string) [][]string {
 	rows := page.Rows{{"figure", "an ack means", "rmq", "deciding rival", "verdict", "caveat"}}
 	for _, c := range all {
 		outcome := c.Verdict + meaning[verdict.Outcome(c.Verdict)] + ", " + c.Ratio
+		if 0 < c.Rounds && c.Rounds < verdict.FirstLook {
+			outcome = c.Ratio
+		}
 		rows.Add(subject(c), c.Class.Means(), c.Ours, c.Rival, outcome, orDash(c.Caveat))
 	}
 	return rows

@@ -15,13 +15,13 @@ import (
 // rates writes a run in which each cell has the rate of a function, give or take a hundredth.
 func rates(t *testing.T, cells []results.Cell, rate func(results.Cell) float64, edit func(*results.Manifest)) *report.Renderer {
 	t.Helper()
-	st, err := resultstest.Write(filepath.Join(t.TempDir(), "run"), resultstest.Options{Cells: cells, DurS: 3, Edit: func(r *results.Rep) {
+	st, err := resultstest.Write(filepath.Join(t.TempDir(), "run"), resultstest.Options{Cells: cells, DurS: 3, Reps: 4, Edit: func(r *results.Rep) {
 		if r.Cell.Rate != "max" {
 			r.Closed = nil
 			return
 		}
 		r.Open = nil
-		r.Closed.Throughput.AckedPerS = rate(r.Cell) * (1 + float64(r.Block-1)/100)
+		r.Closed.Throughput.AckedPerS = rate(r.Cell) * (1 + (float64(r.Block)-1.5)/150)
 		r.Closed.Resources.ProcCPUS, r.Closed.Resources.TargetCPUS = new(2.0), new(3.9)
 		if name := map[string]string{"kafka": "Apache Kafka", "nats": "NATS JetStream"}[r.Cell.Driver]; name != "" {
 			r.Closed.Target = &results.Target{Name: name}
@@ -68,7 +68,7 @@ func TestOverview(t *testing.T) {
 	var b bytes.Buffer
 	require.NoError(t, report.Overview(&b, []*report.Renderer{r}, nil))
 	for _, row := range []string{
-		`100B .* better: rmq wins, 2.00 ×`, `200B .* tied, 1.01 ×`, `300B .* worse: rmq loses, 0.83 ×`, `400B .*with its tool, 200 k msg/s . undecided, 0.50 ×`,
+		`100B .* better: rmq wins, 2.00 ×`, `200B .* tied, 1.01 ×`, `300B .* worse: rmq loses, 0.83 ×`, `400B .*with its tool, 200 k msg/s . 0.50 ×`,
 		`500B .* worse: rmq loses, 0.77 ×`, `600B .* better: rmq wins, 2.00 ×.*slower under rmqbench than under its own tool`,
 	} {
 		require.Regexp(t, row, b.String())

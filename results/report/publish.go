@@ -110,7 +110,7 @@ func recommendations(tables []*systemsTable) *page.Block {
 			itself := func(e entry) bool { return e.cell == ranked[0].cell }
 			if rivals := slices.DeleteFunc(entries, itself); len(rivals) > 0 {
 				s := t.stand(f, ranked[0], rivals, failed)
-				said := fmt.Sprintf("%s, %s vs %s", s.decision.Verdict, s.figures(), s.rival.name)
+				said := joined(", ", s.word(), s.figures()) + " vs " + s.rival.name
 				row.Left("verdict", strings.Join(append([]string{said}, s.caveats...), "; "))
 			}
 			row.Left("with", results.SettingText(f.cell(ranked[0].system).settings()))

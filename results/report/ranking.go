@@ -165,12 +165,16 @@ func (t *systemsTable) stand(f figure, own entry, rivals []entry, failed []syste
 		d := t.run.Decide(other, side, f.Metric)
 		if rival.tool {
 			d = t.run.DecideTool(other, side)
-			if d.Rounds == 1 && d.Ratio > 1 {
-				caveats = append(caveats, rival.name+": slower in its only round")
+			// With --reps a tool gets no further rounds, and would rule out any verdict.
+			if d.Rounds < verdict.FirstLook && d.Ratio > 1 {
+				caveats = append(caveats, rival.name+": slower in "+count(d.Rounds, "round"))
 				continue
 			}
 		} else {
 			caveats = append(caveats, sideCaveats(rival.name, other, true)...)
+		}
+		if ofDecision(d).outcome == "" {
+			d.Verdict = string(verdict.Undecided)
 		}
 		if d.Rounds > 0 {
 			pairs = append(pairs, standing{rival: rival, decision: d})
@@ -201,6 +205,9 @@ func worseFirst(a, b string) int {
 	order := []verdict.Outcome{verdict.Worse, verdict.Undecided, verdict.Tied, verdict.Better}
 	return slices.Index(order, verdict.Outcome(a)) - slices.Index(order, verdict.Outcome(b))
 }
+
+// word returns the verdict; "" with too few rounds.
+func (s standing) word() string { return string(ofDecision(s.decision).outcome) }
 
 // figures prints the ratio with its interval.
 func (s standing) figures() string {

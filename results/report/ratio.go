@@ -15,28 +15,44 @@ import (
 
 // judged is a verdict as every page shows it. The ratio is of the figures as they are printed, also of latencies.
 type judged struct {
-	ratio     float64 // 0: there is none
-	low, high float64 // 0 after one round
-	outcome   verdict.Outcome
+	ratio     float64         // 0: there is none
+	low, high float64         // 0 with too few rounds
+	outcome   verdict.Outcome // "" with too few rounds
 	lowerWins bool
 	means     string // in place of the ratio
+	rounds    int
 }
 
 func ofDecision(d results.Decision) judged {
-	return judged{d.Ratio, d.Low, d.High, verdict.Outcome(d.Verdict), metricNamed(d.Metric).Lower, d.Means}
+	m := metricNamed(d.Metric)
+	return judged{d.Ratio, d.Low, d.High, verdict.Outcome(d.Verdict), m.Lower, d.Means, d.Rounds}.shown(m)
 }
 
 func ofRatio(r results.Ratio, m results.Metric) judged {
-	j := judged{r.Value, r.Interval.Lo, r.Interval.Hi, verdict.Outcome(r.Outcome), m.Lower, r.Means}
+	j := judged{r.Value, r.Interval.Lo, r.Interval.Hi, verdict.Outcome(r.Outcome), m.Lower, r.Means, r.N}
 	if m.Lower && r.Value > 0 {
 		j.ratio = 1 / j.ratio
 		j.low, j.high = 1/j.high, 1/j.low
 	}
-	if !r.Interval.Known {
-		j.low, j.high = 0, 0
+	return j.shown(m)
+}
+
+// shown drops the interval and the verdict of too few rounds, which leave even a lead of 15 times undecided.
+// A loss on only one side needs no interval.
+func (j judged) shown(m results.Metric) judged {
+	if j.rounds == 0 || j.rounds >= verdict.FirstLook {
+		return j
+	}
+	j.low, j.high = 0, 0
+	differs := j.outcome == verdict.Better || j.outcome == verdict.Worse
+	if m.Name != results.MetricLost || j.means == "" || !differs {
+		j.outcome = ""
 	}
 	return j
 }
+
+// tooFewRounds begins the advice on ratios without a verdict.
+var tooFewRounds = fmt.Sprintf("A verdict needs %d rounds", verdict.FirstLook)
 
 func metricNamed(name string) results.Metric {
 	m, _ := results.MetricByName(name) // the names are those of package results
@@ -51,10 +67,10 @@ func (j judged) lead(ratio float64) float64 {
 	return ratio
 }
 
-// interval prints "2.40 to 5.10".
+// interval prints "2.40 to 5.10", or else the number of rounds.
 func (j judged) interval() string {
 	if j.high == 0 {
-		return "one round"
+		return count(j.rounds, "round")
 	}
 	return ratioOf(j.low) + " to " + ratioOf(j.high)
 }
@@ -67,7 +83,12 @@ func (j judged) figures() string {
 	return fmt.Sprintf("%s × (%s)", ratioOf(j.ratio), j.interval())
 }
 
-func (j judged) String() string { return string(j.outcome) + ", " + j.figures() }
+func (j judged) String() string { return joined(", ", string(j.outcome), j.figures()) }
+
+// hasInterval reports whether any of the rows has one.
+func hasInterval(rows []ratioRow) bool {
+	return slices.ContainsFunc(rows, func(row ratioRow) bool { return row.high > 0 })
+}
 
 // countsText sets the stable counts of side B against those of side A; "" if neither has any.
 func countsText(a, b results.PerMessage) string {
@@ -99,10 +120,11 @@ func smallCount(v float64) string {
 // ratioRow is a verdict in a list or in a chart.
 type ratioRow struct {
 	judged
-	name   string
-	words  string // the verdict with its figures
-	caveat string
-	counts string
+	name       string
+	words      string // the verdict with its figures
+	caveat     string
+	counts     string
+	getsRounds bool // a larger budget adds rounds for it
 }
 
 func (row ratioRow) sentence() string {
@@ -161,6 +183,10 @@ func (a ratioAxis) show(f page.Form, rows []ratioRow) page.Part {
 func (a ratioAxis) chart(rows []ratioRow) page.Chart {
 	if len(rows) == 0 {
 		return page.Chart{}
+	}
+	if !hasInterval(rows) {
+		a.caption, _, _ = strings.Cut(a.caption, ";")
+		a.band = 0
 	}
 	sc, step := ratioScale(rows)
 

@@ -196,7 +196,7 @@ func (r *Renderer) circumstances() []page.Part {
 const (
 	replicasLead = "Bytes that were not synced and not copied: at most, of all looks at the leader while measuring. " +
 		"The columns after them are means as the leader sees them; appends that travel together count once."
-	effectsLead = "What one factor does with all others equal, round by round: the ratio of the figures and its 99 % interval."
+	effectsLead = "What one factor does with all others equal, round by round: the ratio of the figures and, from four rounds on, its 99 % interval."
 	checksLead  = "These failed or could not be made. " +
 		"Only a broken measurement is left out. “Unverified”: this host offers no such counter."
 )

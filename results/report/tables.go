@@ -158,7 +158,7 @@ func (r *Renderer) effectTable(effects []*results.Effect) *page.Table {
 		row.Left("durability", class)
 		row.Left("with", where)
 		row.Left("metric", e.Metric.Title())
-		row.Left("verdict", ofRatio(e.Ratio, e.Metric).String())
+		row.Left("ratio", ofRatio(e.Ratio, e.Metric).String())
 	}
 	return t
 }

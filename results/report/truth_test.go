@@ -95,15 +95,15 @@ func TestAdviceIsTrue(t *testing.T) {
 		want []string
 	}{
 		"a mode with fewer cells": {
-			known(2, perS("async none", 400), perS("async async", 200), perS("async async link_delay=30ms", 10)),
+			known(4, perS("async none", 400), perS("async async", 200), perS("async async link_delay=30ms", 10)),
 			[]string{killed + ", 1 node, 400 k msg/s, 100 % of the fastest.", "Modes are compared where all have a figure: in 1 of 2 settings, no link delay."},
 		},
 		"a factor that one mode lacks": {
-			known(2, perS("async none", 400), perS("async sync x=1", 200), perS("async sync x=2", 50)),
+			known(4, perS("async none", 400), perS("async sync x=1", 200), perS("async sync x=2", 50)),
 			[]string{dead + ", sync slave, 50 .. 200 k msg/s, 25 % of the fastest.", killed + ", 1 node, 400 k msg/s, 100 % of the fastest."},
 		},
 		"as many cells, but other ones": {
-			known(2, perS("async none x=1", 0), perS("async none x=2", 100), perS("async none x=3", 1),
+			known(4, perS("async none x=1", 0), perS("async none x=2", 100), perS("async none x=3", 1),
 				perS("async async x=1", 900), perS("async async x=2", 50), is("async async x=3", truth{PerS: 9e5, Broken: true})),
 			[]string{killed + ", 1 node, 100 k msg/s, 100 % of the fastest.", "Modes are compared where all have a figure: in 1 of 3 settings, x 2."},
 		},
@@ -111,30 +111,30 @@ func TestAdviceIsTrue(t *testing.T) {
 			known(1, perS("async none", 100), perS("async async", 50), perS("async raft", 0)),
 			[]string{
 				killed + ", 1 node, 100 k msg/s, 100 % of the fastest.", "Async flush, raft has no figure to compare, and is left out.",
-				"One round has no spread: read the order as a first look.",
+				"A verdict needs 4 rounds: read the order as a first look.",
 			},
 		},
 		"a lead within the spread": {
-			known(3, perS("async none", 100), perS("async async", 120, 50)),
+			known(4, perS("async none", 100), perS("async async", 120, 50)),
 			[]string{killed + ", 1 node, 100 k msg/s, 100 % of the fastest.", killed + ", async slave, 50 k msg/s, 50 % of the fastest."},
 		},
 		"each wins a setting": {
-			known(2, perS("async none x=1", 800), perS("async none x=2", 50), perS("async async x=1", 100), perS("async async x=2", 100)),
+			known(4, perS("async none x=1", 800), perS("async none x=2", 50), perS("async async x=1", 100), perS("async async x=2", 100)),
 			[]string{killed + ", 1 node, 50 .. 800 k msg/s, 100 % of the fastest.", killed + ", async slave, 100 k msg/s, 50 % of the fastest."},
 		},
 		"safer and faster": {
-			known(2, perS("async none", 50), perS("sync none", 100)),
+			known(4, perS("async none", 50), perS("sync none", 100)),
 			[]string{cut + "sync flush, 100 k msg/s, 100 % of the fastest."},
 		},
 		"only claimed to be": {
-			known(2, perS("async none", 50), is("sync none", truth{PerS: 1e5, Claimed: true})),
+			known(4, perS("async none", 50), is("sync none", truth{PerS: 1e5, Claimed: true})),
 			[]string{
 				cut + "sync flush (claimed), 100 k msg/s, 100 % of the fastest.", killed + ", 50 k msg/s, 50 % of the fastest.",
 				"Durability is claimed, not checked by this run: 1 node (D1).",
 			},
 		},
 		"fixed rates": {
-			known(2, p99("async none rate=1000", 3), p99("async async rate=1000", 1), p99("sync none rate=1000", 4),
+			known(4, p99("async none rate=1000", 3), p99("async async rate=1000", 1), p99("sync none rate=1000", 4),
 				p99("async none rate=8000", 3), p99("async async rate=8000", 9), perS("sync none rate=8000", 2)),
 			[]string{
 				cut + "sync flush, 1 node, p99 latency 4 ms at 1 k msg/s, 4.00 × the lowest.",
@@ -144,7 +144,7 @@ func TestAdviceIsTrue(t *testing.T) {
 			},
 		},
 		"a fixed rate beside full speed": {
-			known(2, perS("async none", 100), perS("sync none", 25), p99("async none rate=1000", 1), p99("sync none rate=1000", 1)),
+			known(4, perS("async none", 100), perS("sync none", 25), p99("async none rate=1000", 1), p99("sync none rate=1000", 1)),
 			[]string{cut + "sync flush, 25 k msg/s, 25 % of the fastest.", killed + ", 100 k msg/s, 100 % of the fastest."},
 		},
 		"too high for all": {known(1, perS("async none rate=8000", 2), perS("sync none rate=8000", 1)), []string{}},
@@ -204,14 +204,14 @@ func TestWinsAreTrue(t *testing.T) {
 	}{
 		{`rmq +\| +100 k msg/s \| better`, "better: rmq wins, 1.25 ×", []outcome{perS(ours, 100), perS(kafka, 80), perS(nats, 12, 10)}},
 		{`rmq +\| +100 k msg/s \| undecided`, "nats, 10 k msg/s | undecided", []outcome{perS(ours, 100), perS(kafka, 80), perS(nats, 110, 10)}},
-		{`kafka .*\| better`, "| worse: rmq loses, 0.50 ×", []outcome{perS(ours, 100), perS(kafka, 180, 200, 222)}},
-		{`kafka .*\| better`, "among 2 rivals may be chance", []outcome{perS(ours, 100), perS(kafka, 180, 200, 222), perS(nats, 10)}},
+		{`kafka .*\| better`, "| worse: rmq loses, 0.50 ×", []outcome{perS(ours, 100), perS(kafka, 156, 200, 256, 200)}},
+		{`kafka .*\| better`, "among 2 rivals may be chance", []outcome{perS(ours, 100), perS(kafka, 156, 200, 256, 200), perS(nats, 10)}},
 		{`kafka +\| +1 ms \| better`, "worse: rmq loses, 3.00 ×", []outcome{p99(ours+fixed, 3), p99(kafka+fixed, 1)}},
 		{`kafka +\| +5 ms \| undecided`, "undecided, no figure", []outcome{is(ours+fixed, quickButRejecting), p99(kafka+fixed, 5)}},
 		{`rmq +\| +5 ms \| undecided`, "undecided, no figure", []outcome{p99(ours+fixed, 5), is(kafka+fixed, quickButRejecting)}},
 	} {
 		secondClass := p99(c.outcomes[0].cell[1:], 1) // a page with one class names no fastest
-		r := open(t, known(3, append(c.outcomes, secondClass)...))
+		r := open(t, known(4, append(c.outcomes, secondClass)...))
 		require.Regexp(t, c.fastest, written(t, func(w io.Writer) error { return r.Publish(w, "") }))
 		require.Contains(t, written(t, func(w io.Writer) error { return report.Overview(w, []*report.Renderer{r}, nil) }), c.overview)
 	}
@@ -221,7 +221,7 @@ func TestWinsAreTrue(t *testing.T) {
 func TestDualWriteIsTrue(t *testing.T) {
 	fixed := open(t, known(2, p99("async async rate=1000", 1), p99("async sync rate=1000", 9)))
 	require.NotContains(t, written(t, fixed.PublishMatrix), "at most")
-	noisy := open(t, known(3, perS("async async", 100), perS("async sync", 50, 95)))
+	noisy := open(t, known(4, perS("async async", 100), perS("async sync", 50, 95)))
 	require.Contains(t, written(t, noisy.PublishMatrix), "at most 15 % in no setting. It is undecided with")
 }
 
@@ -232,7 +232,7 @@ func TestComparisonsAreTrue(t *testing.T) {
 		known(2, p99(cell+"a", 1, 4), perS(cell+"b", 2), p99(cell+"c", -1), is(cell+"d", truth{PerS: 1e5, Broken: true})))
 	t.Setenv("COLUMNS", "200")
 	text := written(t, func(w io.Writer) error { return report.CompareText(w, c) })
-	require.Regexp(t, `^B is undecided in latency p99: .* leaves out 3 cells`, text)
+	require.Regexp(t, `^B has 1.00 × the latency p99 of A, .* leaves out 3 cells`, text)
 	require.Regexp(t, `b +2 ms +– +– +not sustained *\n *c +2 ms +– +– +no samples *\n *d .* broken`, text)
 	require.Contains(t, written(t, func(w io.Writer) error { return report.CompareHTML(w, c) }), `"verdict">not sustained<`)
 	require.Contains(t, written(t, func(w io.Writer) error { return report.CompareJSON(w, c) }), `"label": "response p99"`)

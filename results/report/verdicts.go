@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"rmq/internal/factor"
@@ -36,15 +37,20 @@ func (r *Renderer) verdictBlock(f page.Form, all bool) *page.Block {
 		rows = rows[:min(len(rows), terminalVerdicts)]
 	}
 
-	b.Title = "Verdicts, with the ratio and its 99 % interval"
+	noun := "ratios"
+	b.Title = "Ratios"
+	if hasInterval(rows) {
+		noun = "verdicts"
+		b.Title = "Verdicts, with the ratio and its 99 % interval"
+	}
 	axis := verdictAxis(verdict.Band)
 	b.Add(axis.show(f, rows), advice)
 	switch n := len(r.decisions); {
 	case len(rows) >= n:
 	case f == page.ForTerminal:
-		b.Add(page.Plain(fmt.Sprintf("All %d verdicts: rmqbench report --details, or %s.", n, results.VerdictsFile)))
+		b.Add(page.Plain(fmt.Sprintf("All %d %s: rmqbench report --details, or %s.", n, noun, results.VerdictsFile)))
 	default:
-		b.Add(page.Folding(fmt.Sprintf("All %d verdicts", n), axis.show(f, r.verdictRows(r.decisions))))
+		b.Add(page.Folding(fmt.Sprintf("All %d %s", n, noun), axis.show(f, r.verdictRows(r.decisions))))
 	}
 	return b
 }
@@ -61,7 +67,7 @@ func (r *Renderer) mainVerdicts() []ratioRow {
 	for _, d := range r.decisions {
 		switch {
 		case !d.Asked && !few && !ofFault(d.Metric):
-		case d.Rounds < 2 && (inAdvice(d) || r.run.Manifest.Smoke()): // it would only repeat the figures
+		case ofDecision(d).outcome == "" && (inAdvice(d) || r.run.Manifest.Smoke()): // it would only repeat the figures
 		case inAdvice(d) || !d.Asked:
 			last = append(last, d)
 		default:
@@ -76,8 +82,13 @@ func (r *Renderer) mainVerdicts() []ratioRow {
 			rows = append(r.verdictRows(slices.DeleteFunc(first, inContest)), contests...)
 		}
 		// The list will be cut, which must not hide a regression.
-		order := []verdict.Outcome{verdict.Worse, verdict.Better, verdict.Undecided, verdict.Tied}
-		slices.SortStableFunc(rows, func(a, b ratioRow) int { return slices.Index(order, a.outcome) - slices.Index(order, b.outcome) })
+		order := []verdict.Outcome{verdict.Worse, verdict.Better, verdict.Undecided, "", verdict.Tied}
+		slices.SortStableFunc(rows, func(a, b ratioRow) int {
+			if a.outcome == "" && b.outcome == "" {
+				return cmp.Compare(a.lead(a.ratio), b.lead(b.ratio))
+			}
+			return slices.Index(order, a.outcome) - slices.Index(order, b.outcome)
+		})
 	}
 	return append(rows, r.verdictRows(last)...)
 }
@@ -111,7 +122,8 @@ func (r *Renderer) verdictRow(d results.Decision) ratioRow {
 	amongSystems := a.Cell.Driver != b.Cell.Driver
 
 	row := ratioRow{judged: ofDecision(d)}
-	row.words = fmt.Sprintf("%s in %s, %s", row.outcome, m.Title(), row.figures())
+	row.words = joined(" in ", string(row.outcome), m.Title()) + ", " + row.figures()
+	row.getsRounds = r.asks(d) && r.getsRounds(a) && r.getsRounds(b)
 	caveats := sideCaveats(nameB, partB, amongSystems)
 	if d.Tool != "" {
 		nameA += " with " + d.Tool // the counts are of rmqbench's load
@@ -176,15 +188,40 @@ func caveatText(caveats string) string {
 	return "Caveat: " + caveats + "."
 }
 
-// howToDecide names the flag that adds rounds, if a row is undecided.
-func (r *Renderer) howToDecide(rows []ratioRow) page.Text {
-	switch {
-	case !slices.ContainsFunc(rows, func(row ratioRow) bool { return row.outcome == verdict.Undecided }):
-		return page.Text{}
-	case r.run.Manifest.BudgetS > 0:
-		return page.Aside("An undecided verdict needs more rounds: raise --budget.")
+// asks reports whether the run adds rounds for a comparison. That of a contest does not carry the mark itself.
+func (r *Renderer) asks(d results.Decision) bool {
+	if tool := r.run.Manifest.ToolOf(r.byID[d.CellA].Cell); d.Tool != "" && tool != nil && tool.Why != "" {
+		return false // the tool has failed
 	}
-	return page.Aside("An undecided verdict needs more rounds: leave out --reps.")
+	return slices.ContainsFunc(r.decisions, func(o results.Decision) bool {
+		return o.Asked && o.CellA == d.CellA && o.CellB == d.CellB && o.Metric == d.Metric
+	})
+}
+
+// getsRounds reports whether a larger budget would measure a cell again.
+func (r *Renderer) getsRounds(v *cellView) bool {
+	m := r.run.Manifest
+	most, _ := strconv.Atoi(m.Config["schedule-reps"]) // absent: no limit
+	limited := most > 0 && len(m.Order) >= most && v.Cell.FixedRate()
+	return !limited && !m.IsAbsent(v.Cell)
+}
+
+// howToDecide names the flag that adds rounds, if a row lacks a verdict and would get them.
+func (r *Renderer) howToDecide(rows []ratioRow) page.Text {
+	has := func(outcome verdict.Outcome) bool {
+		return slices.ContainsFunc(rows, func(row ratioRow) bool { return row.getsRounds && row.outcome == outcome })
+	}
+	flag := "--reps"
+	if r.run.Manifest.BudgetS > 0 {
+		flag = "--budget"
+	}
+	switch {
+	case has(verdict.Undecided):
+		return page.Aside("An undecided verdict needs more rounds: raise " + flag + ".")
+	case has(""):
+		return page.Aside(tooFewRounds + ": raise " + flag + ".")
+	}
+	return page.Text{}
 }
 
 // checkRows has a row for each cell that must keep an objective at a fixed rate.
@@ -198,11 +235,15 @@ func (r *Renderer) checkRows() (rows []ratioRow) {
 			outcome:   cmp.Or(outcomes[c.Verdict], verdict.Undecided),
 			lowerWins: true,
 		}}
-		switch {
-		case c.HighUS > 0:
-			row.words += fmt.Sprintf(", %s (%s to %s)", usText(c.LatencyUS), usText(c.LowUS), usText(c.HighUS))
-		case c.LatencyUS > 0:
-			row.words += ", " + usText(c.LatencyUS) + " (one round)"
+		row.getsRounds = c.LatencyUS > 0 && c.Why == "" && r.getsRounds(r.byID[c.Cell])
+		spread := usText(c.LowUS) + " to " + usText(c.HighUS)
+		// The word stays with few rounds too: the user has asked for it, and it is the exit code.
+		if c.Rounds < verdict.FirstLook {
+			row.low, row.high = 0, 0
+			spread = count(c.Rounds, "round")
+		}
+		if c.LatencyUS > 0 {
+			row.words += fmt.Sprintf(", %s (%s)", usText(c.LatencyUS), spread)
 		}
 		if c.Why != "" {
 			row.caveat = page.UpperFirst(c.Why) + "."
@@ -226,8 +267,10 @@ func (r *Renderer) checkBlock(f page.Form) *page.Block {
 	if !slices.Contains(r.varying, "rate") {
 		b.Title += " at " + results.FormatRate(checks[0].RatePerS)
 	}
-	b.Title += ", with 99 % intervals"
-	axis := ratioAxis{left: "above", middle: "limit", right: "below", caption: "Dot: latency against its limit; bar: its 99 % interval."}
 	rows := r.checkRows()
+	if hasInterval(rows) {
+		b.Title += ", with 99 % intervals"
+	}
+	axis := ratioAxis{left: "above", middle: "limit", right: "below", caption: "Dot: latency against its limit; bar: its 99 % interval."}
 	return b.Add(axis.show(f, rows), r.howToDecide(rows))
 }

@@ -36,10 +36,10 @@ func TestOneVerdictEverywhere(t *testing.T) {
 	t.Setenv("COLUMNS", "200")
 	const a, b, fixed = "async none", "async none driver=kafka", " rate=1000"
 	for want, run := range map[string]resultstest.Options{
-		`better.* 29.8 × \(3.6\d to 24\d\)`: known(3, perS(a, 203, 310, 420), perS(b, 10)),
-		`tied.* 1.04 × \(1.04 to 1.04\)`:    known(2, perS(a, 104), perS(b, 100)),
-		`undecided.* 1.26 × \(`:             known(3, p99(a+fixed, 7.9, 19.2, 9.4), p99(b+fixed, 12.6, 7.7, 7.3)),
-		`worse.* 2.00 × \(2.00 to 2.00\)`:   known(4, p99(a+fixed, 8), p99(b+fixed, 4)),
+		`better.* 32.5 × \(11.\d to 8\d.\d\)`: known(4, perS(a, 203, 310, 420), perS(b, 10)),
+		`tied.* 1.04 × \(1.04 to 1.04\)`:      known(4, perS(a, 104), perS(b, 100)),
+		`undecided.* 1.2\d × \(`:              known(4, p99(a+fixed, 7.9, 19.2, 9.4), p99(b+fixed, 12.6, 7.7, 7.3)),
+		`worse.* 2.00 × \(2.00 to 2.00\)`:     known(4, p99(a+fixed, 8), p99(b+fixed, 4)),
 	} {
 		r := open(t, run)
 		ours, rival, err := r.Run().Split("driver", "ours")
@@ -60,7 +60,7 @@ func TestOneVerdictEverywhere(t *testing.T) {
 
 // Proves that a cold rival is a caveat and no veto, and that the counts of both sides are beside the verdict and in the CSV.
 func TestCaveatsAndCounts(t *testing.T) {
-	r := open(t, edited(known(2, perS("async none", 100), perS("async none driver=kafka", 50)), func(r *results.Rep) {
+	r := open(t, edited(known(4, perS("async none", 100), perS("async none driver=kafka", 50)), func(r *results.Rep) {
 		r.Closed.Resources.TargetSyscalls = new(int64(100_000))
 		r.Closed.Resources.DevFinalBytes = new(int64(0))
 		if r.Cell.Driver == "kafka" {
@@ -106,7 +106,7 @@ func TestQuickFitsOneScreen(t *testing.T) {
 	text := written(t, r.Text)
 	require.LessOrEqual(t, strings.Count(text, "\n"), 23, text)
 	require.NotRegexp(t, `undecided|D3f|isturbed`, text)
-	require.Regexp(t, `(?s)undecided.*D3f`, written(t, r.Details))
+	require.Regexp(t, `(?s)Ratios.*D3f`, written(t, r.Details))
 }
 
 // Proves that a terminal cuts a long list of verdicts, but not the regression at its end.
@@ -115,7 +115,8 @@ func TestManyVerdicts(t *testing.T) {
 	for i, rate := range []float64{100, 100, 100, 100, 100, 100, 100, 50} {
 		cells = append(cells, perS(fmt.Sprint("async none flushIntervalCommitLog=", i), rate))
 	}
-	text := written(t, open(t, known(2, cells...)).Text)
+	require.Contains(t, written(t, open(t, known(2, cells...)).Text), "Ratios\n- flushIntervalCommitLog 7 ")
+	text := written(t, open(t, known(4, cells...)).Text)
 	require.Regexp(t, `interval\n- flushIntervalCommitLog 7 .*\s+worse`, text)
 	require.Equal(t, 5, strings.Count(text, "tied"))
 	require.Contains(t, text, "All 7 verdicts")
@@ -126,4 +127,44 @@ func TestNames(t *testing.T) {
 	o := known(2, perS("async none", 100), is("async none flushIntervalCommitLog=5", truth{PerS: 1e5, Broken: true}))
 	require.NotContains(t, written(t, open(t, o).Markdown), "FlushInterval")
 	require.NotContains(t, against(t, o, o).Cells[0].Name, "flushInterval")
+}
+
+// Proves that three rounds show a ratio without an interval or a verdict in every form, and that scripts still get both.
+func TestFewRounds(t *testing.T) {
+	r := open(t, known(3, perS("async none", 200), perS("async none driver=kafka", 100)))
+	ours, rival, err := r.Run().Split("driver", "ours")
+	require.NoError(t, err)
+	c := results.Compare(rival, ours, results.CompareOptions{})
+	for _, text := range []string{
+		written(t, r.Text), written(t, r.Details), written(t, r.Markdown), pageOf(t, r),
+		written(t, func(w io.Writer) error { return report.CompareText(w, c) }),
+		written(t, func(w io.Writer) error { return report.CompareHTML(w, c) }),
+	} {
+		require.Contains(t, text, "2.00 ×")
+		require.Contains(t, text, "A verdict needs 4 rounds")
+		require.NotRegexp(t, `better(,| in|\n)|undecided|2.00 to`, text)
+	}
+	require.Contains(t, written(t, r.JSON), `"verdict": "better"`)
+	require.Equal(t, 0, c.ExitCode(0.05))
+}
+
+// Proves that a larger budget is advised only for a verdict that would get more rounds.
+func TestAdviceOnBudget(t *testing.T) {
+	advised := func(noisyP99 bool, config map[string]string) bool {
+		o := edited(known(4, p99("async none rate=1000 x=1", 9), p99("async none rate=1000 x=2", 90)), func(r *results.Rep) {
+			if l := &r.Open.Latency.Response; r.Cell.Extra["x"] == "2" && r.Block%2 == 0 {
+				l.P50 /= 50
+				if noisyP99 {
+					l.P99 /= 50
+				}
+			}
+		})
+		o.Manifest = func(m *results.Manifest) { m.BudgetS, m.Config = 60, config }
+		text := written(t, open(t, o).Text)
+		require.Contains(t, text, "undecided in latency p50")
+		return strings.Contains(text, "--budget")
+	}
+	require.True(t, advised(true, nil))
+	require.False(t, advised(false, nil))
+	require.False(t, advised(true, map[string]string{"schedule-reps": "4"}))
 }

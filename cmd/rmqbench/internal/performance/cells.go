@@ -6,6 +6,7 @@ import (
 
 	"rmq/internal/factor"
 	"rmq/internal/page"
+	"rmq/internal/verdict"
 	"rmq/replication/modes"
 	"rmq/results"
 )
@@ -157,10 +158,10 @@ func (c cell) share(base cell) results.Decision { return c.against(base, "tput")
 
 // ratioText prints "0.91 (0.80–1.02)".
 func ratioText(d results.Decision) string {
-	switch d.Rounds {
-	case 0:
+	switch {
+	case d.Rounds == 0:
 		return none
-	case 1:
+	case d.Rounds < verdict.FirstLook:
 		return fmt.Sprintf("%.2f", d.Ratio)
 	}
 	return fmt.Sprintf("%.2f (%.2f–%.2f)", d.Ratio, d.Low, d.High)

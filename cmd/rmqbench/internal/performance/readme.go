@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"rmq/bench"
+	"rmq/internal/verdict"
 	"rmq/results/report"
 )
 
@@ -65,6 +66,9 @@ func (r *Report) headlineRows() (t rows) {
 			continue
 		}
 		c := all[i]
+		if 0 < c.Rounds && c.Rounds < verdict.FirstLook {
+			c.Verdict = "too few rounds"
+		}
 		if c.Caveat != "" {
 			c.Verdict += ", with a caveat"
 		}

@@ -211,7 +211,7 @@ func (e *evidence) roundTrip() (Bottleneck, string) {
 
 func (e *evidence) replica() (Bottleneck, string) {
 	if part, ok := atReplicas(e.cell, e.Result); ok && part >= replicaShare {
-		return BottleneckReplica, fmt.Sprintf("%s of the way to an ack is to a replica, and its append and sync", FormatPercent(part))
+		return BottleneckReplica, fmt.Sprintf("a send waits for a replica for %s of its time", FormatPercent(part))
 	}
 	return "", ""
 }

@@ -481,7 +481,7 @@ func compareCell(x, y *CellSummary, m Metric, d Decision, paired bool, opt Compa
 		warn("B guarantees more: %s (%s) instead of %s (%s)", y.Class, y.Class.Means(), x.Class, x.Class.Means())
 	default:
 		cc.Ratio.Verdict = NotComparable
-		warn("durability %s against %s: the ratio is a price, not a rank", x.Class, y.Class)
+		warn("durability %s (%s) against %s (%s): the ratio is a price, not a rank", x.Class, x.Class.Means(), y.Class, y.Class.Means())
 	}
 
 	if x.Cell.Fault() == FaultPowerCut || y.Cell.Fault() == FaultPowerCut {

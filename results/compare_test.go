@@ -110,7 +110,7 @@ func TestClassesAreNotRanked(t *testing.T) {
 	for _, x := range c.Cells {
 		require.Equal(t, results.NotComparable, x.Ratio.Verdict)
 		require.NotZero(t, x.Ratio.Value)
-		require.Contains(t, x.Warnings[0], "D1 against D1a")
+		require.Contains(t, x.Warnings[0], "D1 (fsync, 1 node) against D1a")
 	}
 	require.InDelta(t, 2, c.Cells[0].Ratio.Value, 0.1)
 	require.Empty(t, c.Summary)

@@ -126,6 +126,7 @@ func flagsForTurns(fl *pflag.FlagSet) []string {
 		"out":        true,
 		"no-probe":   true,
 		"cpuprofile": true,
+		"details":    true,
 		"strict":     true,
 	}
 	args := []string{"--no-probe"} // the probe would take longer than the turn

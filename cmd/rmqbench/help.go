@@ -22,7 +22,7 @@ const (
 
 // commonFlags are those of run --help. Of flags that overlap, it has one.
 var commonFlags = strings.Fields(`flush repl topics size producers consumers rate objective fault set driver load broker target dir
-	quick budget reps duration out resume dry-run`)
+	quick budget reps duration out resume details dry-run`)
 
 // helpAll is the flag that prints the help with every flag, as in the servers.
 const helpAll = "help-all"

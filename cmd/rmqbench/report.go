@@ -21,6 +21,8 @@ import (
 	"rmq/results/report"
 )
 
+const detailsUsage = "also print every verdict, costs, bottlenecks, durability classes and the latency breakdown"
+
 func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 	var html, md, svg string
 	var publish publication
@@ -76,7 +78,7 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 	cmd.Flags().StringVar(&html, "html", "", "write a self-contained HTML report to this `file`")
 	cmd.Flags().StringVar(&md, "md", "", "write Markdown to this `file`")
 	cmd.Flags().StringVar(&svg, "svg", "", "write the durability chart to this `file`")
-	cmd.Flags().BoolVar(&details, "details", false, "also print every verdict, the durability classes and the latency breakdown")
+	cmd.Flags().BoolVar(&details, "details", false, detailsUsage)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.Flags().StringVar(&publish.page, "publish", "",
 		"write the finished rounds to this Markdown `page`, with charts and the run's archive beside it. "+

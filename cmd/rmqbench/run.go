@@ -256,14 +256,14 @@ func runBench(ctx context.Context, f *runFlags, stdout, stderr io.Writer) error 
 	switch {
 	case errors.Is(err, errInterrupted) || ctx.Err() != nil:
 		fmt.Fprintf(stderr, "rmqbench: interrupted; what was measured is in %s, marked incomplete\n", st.Dir())
-		return &exitError{exitInterrupted, onlyOthers(errors.Join(err, finishReport(st, r, stdout, stderr)))}
+		return &exitError{exitInterrupted, onlyOthers(errors.Join(err, f.finishReport(st, r, stdout, stderr)))}
 	case noRoom != nil:
-		return errors.Join(noRoom, finishReport(st, r, stdout, stderr))
+		return errors.Join(noRoom, f.finishReport(st, r, stdout, stderr))
 	case err != nil:
 		return fmt.Errorf("%w (what was measured is in %s, marked incomplete)", err, st.Dir())
 	}
 
-	if err := cmp.Or(finishReport(st, r, stdout, stderr), keptPromises(run), keptObjectives(run)); err != nil {
+	if err := cmp.Or(f.finishReport(st, r, stdout, stderr), keptPromises(run), keptObjectives(run)); err != nil {
 		return err
 	}
 	if f.strict != nil {
@@ -335,7 +335,7 @@ func onlyOthers(err error) error {
 }
 
 // finishReport prints the run and writes its page beside it.
-func finishReport(st *results.Store, r *report.Renderer, stdout, stderr io.Writer) error {
+func (f *runFlags) finishReport(st *results.Store, r *report.Renderer, stdout, stderr io.Writer) error {
 	if len(r.Run().Cells) == 0 {
 		return nil
 	}
@@ -343,7 +343,11 @@ func finishReport(st *results.Store, r *report.Renderer, stdout, stderr io.Write
 		return err
 	}
 	html := func(w io.Writer) error { return r.HTML(w, report.HTMLOptions{}) }
-	if err := cmp.Or(r.Text(stdout), writePage(stderr, st.Dir(), html)); err != nil {
+	text := r.Text
+	if f.details {
+		text = r.Details
+	}
+	if err := cmp.Or(text(stdout), writePage(stderr, st.Dir(), html)); err != nil {
 		return err
 	}
 

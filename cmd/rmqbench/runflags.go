@@ -37,6 +37,7 @@ type runFlags struct {
 	workload      string
 	quick         bool
 	dryRun        bool
+	details       bool
 	noProbe       bool
 	pause         []int // --target-pids
 	set           []string
@@ -142,6 +143,7 @@ func (f *runFlags) declare(fl *pflag.FlagSet) {
 	endGroup(fl, groupMethod)
 
 	fl.StringVar(&f.out, "out", "", "`directory` for the results (default results/TIME)")
+	fl.BoolVar(&f.details, "details", false, detailsUsage)
 	fl.BoolVar(&f.dryRun, "dry-run", false, "print cells, time and disk space, and measure nothing")
 	fl.BoolVar(&f.draft.Resume, "resume", false, "resume the run in --out, or add rounds to it with a higher --budget or --reps")
 	fl.StringVar(&f.draft.Label, "label", "", "`name` of the run in reports")

@@ -108,20 +108,20 @@ func causesText(worst []results.Sample) string {
 		}
 	}
 	delete(during, "")
-	text := fmt.Sprintf("Causes of the %d slowest: %s", len(worst), mostFirst(causes))
+	text := fmt.Sprintf("Main delay of the %d slowest messages: %s", len(worst), mostFirst(causes))
 	if len(during) > 0 {
-		text += "; overlapped by " + mostFirst(during)
+		text += ". Running at the same time: " + mostFirst(during)
 	}
 	return text + "."
 }
 
-// mostFirst lists names with their counts: "sync 97, queue 3".
+// mostFirst lists names with their counts: "sync for 97, queue for 3".
 func mostFirst(counts map[string]int) string {
 	names := slices.SortedFunc(maps.Keys(counts), func(a, b string) int {
 		return cmp.Or(counts[b]-counts[a], strings.Compare(a, b))
 	})
 	for i, name := range names {
-		names[i] = fmt.Sprint(name, " ", counts[name])
+		names[i] = fmt.Sprintf("%s for %d", name, counts[name])
 	}
 	return strings.Join(names, ", ")
 }

@@ -27,7 +27,7 @@ func TestBreakdown(t *testing.T) {
 		r, err := report.New(s)
 		require.NoError(t, err)
 		var a, b strings.Builder
-		require.NoError(t, r.Text(&a))
+		require.NoError(t, r.Details(&a))
 		require.NoError(t, r.HTML(&b, report.HTMLOptions{}))
 		return strings.Join(strings.Fields(a.String()), " "), b.String()
 	}
@@ -52,7 +52,7 @@ func TestBreakdown(t *testing.T) {
 	require.Contains(t, text, "queue append write sync replica response unexplained")
 	require.Contains(t, text, "1% 2% 3% 4% 5% 6% 79% top 1% 500 ms – – – 90% – – 10%")
 	for _, form := range []string{text, page} {
-		require.Contains(t, form, "Causes of the 3 slowest: sync 2, unexplained 1; overlapped by flush 1, gc 1.")
+		require.Contains(t, form, "3 slowest messages: sync for 2, unexplained for 1. Running at the same time: flush for 1, gc for 1.")
 	}
 	for _, want := range []string{"79%", "sync 450 ms, unexplained 50", "on n2, took 9", results.FormatUS(555e6)} {
 		require.Contains(t, page, want)

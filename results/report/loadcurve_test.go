@@ -55,6 +55,6 @@ func TestBacklogIsTold(t *testing.T) {
 	}
 	var text bytes.Buffer
 	require.NoError(t, open(t, o).Text(&text))
-	require.Contains(t, text.String(), "\n2 consumers, 1GiB backlog, 3 consumer groups\n")
+	require.Contains(t, text.String(), ", 1GiB backlog, 3 consumer groups\n")
 	require.Contains(t, strings.Join(strings.Fields(text.String()), " "), "backlog 1.05 M messages drained in 4 s, at 262 k msg/s per consumer group, while ")
 }

@@ -121,6 +121,7 @@ func smallCount(v float64) string {
 type ratioRow struct {
 	judged
 	name       string
+	metric     string
 	words      string // the verdict with its figures
 	caveat     string
 	counts     string

@@ -20,7 +20,7 @@ func (r *Renderer) Text(w io.Writer) error {
 	return page.ForTerminal.Write(w, r.answer(page.ForTerminal, false))
 }
 
-// Details is like [Renderer.Text], with every verdict, the durability classes and the breakdown of time.
+// Details is like [Renderer.Text], with every verdict, the costs and bottlenecks, the durability classes and the breakdown of time.
 func (r *Renderer) Details(w io.Writer) error {
 	return page.ForTerminal.Write(w, r.answer(page.ForTerminal, true))
 }
@@ -84,56 +84,66 @@ func LinkBase(file, dir string) string {
 	return filepath.ToSlash(rel)
 }
 
-// answer returns the part of the page that every form has: what was measured, the verdicts, the figures, and the caveats.
+// answer returns the part of the page that every form has: what was measured, the figures, the verdicts, and the caveats.
 func (r *Renderer) answer(f page.Form, detailed bool) *page.Block {
 	if r.onlyFaults() {
 		return page.Titled(r.name(), page.Aside(status(r.run.Manifest.Complete, r.run.Manifest.Reason)), r.faultBlock(), r.verdictBlock(f, detailed), page.ListOf("- ", r.notes()))
 	}
-	works := page.Text{Text: r.works(), Class: "works"}
-	if r.anyBroken() {
-		works.Class += " bad"
+	doc := page.Titled(r.subject())
+	if f != page.ForTerminal {
+		doc = page.Titled(r.question(), page.Aside(r.subject()))
 	}
-	doc := page.Titled(r.subject(), page.Aside(r.title()), works, r.fitSentences(), r.checkBlock(f))
+	works := page.Text{Text: r.works(), Class: "works"}
+	if strings.HasPrefix(works.Text, "BROKEN") { // nobody should read the figures without it
+		doc.Add(page.Text{Text: works.Text, Class: "works bad"})
+		works.Text = ""
+	}
 	if d := r.durability(); d != nil {
 		d.addTo(doc, f, detailed)
 	} else {
 		doc.Add(r.faultBlock())
 		r.addSpeed(doc, r.verdictBlock(f, detailed), f, detailed)
 	}
+	doc.Add(page.Group("", r.fitSentences()), r.checkBlock(f), works, page.Aside(r.title()), r.findings(detailed))
+	if f != page.ForTerminal {
+		doc.Add(r.circumstances()...)
+	}
+	if detailed {
+		doc.Add(r.triedBlock(), page.Titled("Durability classes: what an acknowledgement guarantees", r.promises()), r.breakdownBlock(f))
+	}
+	return doc
+}
 
+// findings lists the reasons to doubt the figures.
+func (r *Renderer) findings(detailed bool) page.List {
 	var said []sentence
 	if detailed {
 		said = append(r.tails(), r.probeTroubles()...)
 	}
 	said = append(said, r.troubles()...)
+
+	// The kernel's write-back does not begin within a short round, but it decides what a power cut loses.
+	const shortS = 2
+	m := r.run.Manifest
+	writesBack := !m.Smoke() && m.DurS > shortS || slices.ContainsFunc(m.Cells, func(c results.Cell) bool { return c.Fault() == results.FaultPowerCut })
 	for _, n := range r.warnings() {
-		if !detailed && r.run.Manifest.Smoke() && slices.Contains(r.kernelNotes(), n) {
-			continue // a first look is too short for write-back to matter
+		if detailed || writesBack || !slices.Contains(r.kernelNotes(), n) {
+			said = append(said, sentence{Text: page.UpperFirst(n), Trouble: true})
 		}
-		said = append(said, sentence{Text: page.UpperFirst(n), Trouble: true})
 	}
-	doc.Add(page.List{Items: said, Mark: "- "})
-	if f != page.ForTerminal {
-		doc.Add(r.circumstances()...)
-	}
-	if detailed || len(r.cells) <= detailedCells && !r.run.Manifest.Smoke() {
-		doc.Add(r.triedBlock(), page.Group("", r.promises()), r.breakdownBlock(f))
-	}
-	return doc
+	return page.List{Items: said, Mark: "- "}
 }
 
-// addSpeed adds the advice, the verdicts and the main figures.
+// addSpeed adds the main figures, the advice and the verdicts.
 func (r *Renderer) addSpeed(doc, verdicts *page.Block, f page.Form, detailed bool) {
+	doc.Add(r.headline(f, detailed), r.trafficBlock(f, detailed), r.steadyBlock(f))
 	if slices.Contains(r.varying, results.FactorBroker) {
 		doc.Add(verdicts, r.choiceTables())
 	} else {
 		doc.Add(r.choiceTables(), verdicts)
 	}
-	doc.Add(r.headline(f, detailed), r.trafficBlock(f, detailed), r.steadyBlock(f), r.hostsBlock())
+	doc.Add(r.hostsBlock())
 }
-
-// detailedCells is the most cells whose details a terminal gets without a request.
-const detailedCells = 2
 
 // headline returns the main figures in the shape that fits the run: tables of systems, one cell, curves, or the matrix.
 func (r *Renderer) headline(f page.Form, detailed bool) *page.Block {
@@ -143,7 +153,11 @@ func (r *Renderer) headline(f page.Form, detailed bool) *page.Block {
 		b.Add(r.objectiveTables())
 		for _, t := range r.systems() {
 			card := &page.Block{Title: t.title(), Class: "card"}
-			card.Add(t.table(), page.ListOf("  ", t.remarks()))
+			table := t.table()
+			if !detailed {
+				table.Columns = filter(table.Columns, func(c *page.Column) bool { return !slices.Contains(costColumns, c.Head) })
+			}
+			card.Add(table, page.ListOf("  ", t.remarks()))
 			b.Add(card)
 		}
 		return b.Add(
@@ -152,7 +166,7 @@ func (r *Renderer) headline(f page.Form, detailed bool) *page.Block {
 			page.Aside(r.legend()),
 		)
 	case f == page.ForTerminal && len(r.cells) == 1 && r.cells[0].ran():
-		return b.Add(r.objectiveTables(), r.cells[0].screen())
+		return b.Add(r.objectiveTables(), r.cells[0].screen(detailed))
 	}
 
 	// Where curves show all cells, the matrix would only repeat them.

@@ -2,6 +2,8 @@ package report
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"rmq/internal/factor"
@@ -10,32 +12,30 @@ import (
 )
 
 // screen returns the headline of a run with a single cell, for a terminal.
-func (v *cellView) screen() *page.Block {
+func (v *cellView) screen(detailed bool) *page.Block {
 	c := v.Cell
-	setting := fmt.Sprintf("%s, %s, %s, %s, %s bodies, %s × window %d",
-		phrase("flush", c.Flush),
-		phrase("repl", c.Repl),
-		phrase("write", c.Write),
-		phrase("topics", fmt.Sprint(c.Topics)),
-		c.Level("size"),
-		phrase("producers", fmt.Sprint(c.Producers)),
-		c.Window)
-
-	var more []string
-	for _, f := range c.Factors() {
-		if c.Extra[f.Name] != "" || f.Name == "consumers" && c.Consumers > 0 {
-			more = append(more, phrase(f.Name, f.Level))
-		}
+	setting := []string{"flush", "repl", "topics"}
+	if detailed || c.Write != factor.Named("write").Default {
+		setting = append(setting, "write")
 	}
+	setting = append(setting, slices.Sorted(maps.Keys(c.Extra))...)
 
 	figures := &page.Facts{Width: 12}
-	v.addSpeed(figures)
-	v.addCost(figures)
-	return page.Group("", page.Plain(setting), page.Plain(strings.Join(more, ", ")), page.Group("", figures))
+	figures.Add("setting", levelWords(c, setting))
+	v.addSpeed(figures, detailed)
+	if detailed {
+		v.addCost(figures)
+	}
+	for _, p := range v.parts() {
+		if p == v.any() || p.Backlog != nil {
+			figures.Items = append(figures.Items, v.consumerFacts(p)...)
+		}
+	}
+	return page.Group("", figures)
 }
 
 // addSpeed adds the rate and the latencies.
-func (v *cellView) addSpeed(f *page.Facts) {
+func (v *cellView) addSpeed(f *page.Facts, detailed bool) {
 	if p := v.Closed; p != nil {
 		rate := takenRate(p)
 		if spread := countSpread(p.Rate); spread != "" {
@@ -45,10 +45,12 @@ func (v *cellView) addSpeed(f *page.Facts) {
 		if p.Cell.Driver == factor.Embedded && showLog {
 			rate += fmt.Sprintf(", %.0f MB/s of log", p.LogRate/1e6)
 		}
-		f.Add("throughput", fmt.Sprintf("%s at full speed, %d in flight", v.marked(rate), p.InFly))
-		f.Add("", limited(p))
-		if p.Grade != results.GradeNotSustained {
-			f.Add("service time", v.whose()+percentiles(p))
+		f.Add("throughput", v.marked(rate)+" at full speed")
+		if detailed {
+			f.Add("limited by", limited(p))
+		}
+		if p.Grade != results.GradeNotSustained && (detailed || v.Open == nil) {
+			f.Add("service time", v.whose()+percentiles(p, detailed)+" at full speed")
 		}
 		v.addNeighbour(f)
 	}
@@ -64,21 +66,23 @@ func (v *cellView) addSpeed(f *page.Facts) {
 		if p.Rate.Median < 0.99*p.Offered {
 			at = takenRate(p)
 		}
-		f.Add("latency", percentiles(p))
+		f.Add("latency", percentiles(p, detailed)+" at "+at)
 		if v.Closed == nil && v.spread() != "" {
-			at += "; spread of p99 " + v.spread()
+			f.Add("", "spread of p99 "+v.spread())
 		}
-		f.Add("", "from the due time, at "+at)
 	}
 }
 
 // percentiles prints the latencies of a part in one line.
-func percentiles(p *results.CellSummary) string {
-	return fmt.Sprintf("p50 %s, p99 %s, p99.9 %s, max %s",
-		usText(p.P50.Median), usText(p.P99.Median), p999Text(p), usText(p.Max))
+func percentiles(p *results.CellSummary, detailed bool) string {
+	text := fmt.Sprintf("p50 %s, p99 %s", usText(p.P50.Median), usText(p.P99.Median))
+	if detailed {
+		text += fmt.Sprintf(", p99.9 %s, max %s", p999Text(p), usText(p.Max))
+	}
+	return text
 }
 
-// addCost adds the resources that the target used, and the figures of its replicas and consumers.
+// addCost adds the resources that the target used, and the figures of its replicas.
 func (v *cellView) addCost(f *page.Facts) {
 	s := v.any()
 	f.Add("cost", fmt.Sprintf("%s of CPU, %s written, %s flushes for a million messages",
@@ -86,17 +90,12 @@ func (v *cellView) addCost(f *page.Facts) {
 		optText(s.BytesPerM, results.FormatBytes),
 		optText(s.FlushesPerM, results.FormatCount)))
 	if s.TargetCPUSPerM != nil {
-		f.Add("brokers", fmt.Sprintf("%s of CPU and %s calls a message, %s of memory (%s without page cache)",
+		f.Add("brokers", fmt.Sprintf("%s of CPU and %s system calls a message, %s of memory (%s without page cache)",
 			medianText(s, "cpu"), medianText(s, "syscalls"), bytesText(s.TargetRSS), bytesText(s.TargetRSSAnon)))
 	}
 	if q := s.Replication; q != nil {
 		f.Add("replicas", fmt.Sprintf("%d nodes; at most %s not synced and %s not copied; caught up %s after the end",
 			q.Nodes, bytesText(q.UnflushedMaxBytes), bytesText(q.LagMaxBytes), results.FormatUS(q.CatchUpS*1e6)))
-	}
-	for _, p := range v.parts() {
-		if p == s || p.Backlog != nil {
-			f.Items = append(f.Items, v.consumerFacts(p)...)
-		}
 	}
 }
 
@@ -148,12 +147,12 @@ func backlogText(s *results.CellSummary) string {
 
 // limited names the bottleneck, and how near the rate came to the limit of the probe.
 func limited(s *results.CellSummary) string {
-	text := "limited by: " + string(s.Bottleneck)
+	text := string(s.Bottleneck)
 	if s.Why != "" {
 		text += " (" + s.Why + ")"
 	}
 	if s.Limit != nil && !strings.Contains(s.Why, s.Limit.Label) {
-		text += "; " + limitText(s)
+		text += "; nearest limit of the machine: " + limitText(s)
 	}
 	return text
 }

@@ -49,13 +49,13 @@ func (r *Renderer) claims() string {
 			name = v.system()
 		}
 		names = appendNew(names, name)
-		classes[name] = appendNew(classes[name], string(s.Class))
+		classes[name] = appendNew(classes[name], s.Class.Means())
 	}
 	if len(names) == 0 {
 		return ""
 	}
 	for i, name := range names {
-		names[i] += " (" + strings.Join(classes[name], ", ") + ")"
+		names[i] += " (" + strings.Join(classes[name], "; ") + ")"
 	}
 	return "Durability is claimed, not checked by this run: " + strings.Join(names, "; ") + "."
 }

@@ -54,7 +54,7 @@ func steadyTable(parts []steadyPart) *page.Table {
 		row.Left("setting", p.name)
 		row.Right("acked msg/s", results.FormatCount(trend.FirstPerS)+" → "+results.FormatCount(trend.LastPerS))
 		row.Right("p99", usText(trend.FirstP99US)+" → "+usText(trend.LastP99US))
-		row.Left("drift", cmp.Or(trend.Drift(), "none"))
+		row.Left("change", cmp.Or(trend.Drift(), "none"))
 	}
 	return t
 }

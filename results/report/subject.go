@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -28,6 +29,46 @@ func (r *Renderer) subject() string {
 		return count(len(levels), noun)
 	}
 	return fmt.Sprintf("%s: %s, %s, %s", page.UpperFirst(strings.Join(targets, " and ")), one(loads, "load"), one(sizes, "size"), one(rates, "rate"))
+}
+
+// question is the title of a page: "Throughput and latency of rmq by flush mode and replication mode".
+func (r *Renderer) question() string {
+	var systems, factors []string
+	for _, v := range r.ran() {
+		name := targetKind(v.Cell)
+		if !v.ours() {
+			name = v.target().Name
+		}
+		systems = appendNew(systems, strings.TrimSuffix(name, " brokers"))
+	}
+	nouns := map[string]string{"flush": "flush mode", "repl": "replication mode", "write": "write mode", "size": "message size", results.FactorBroker: "build"}
+	for _, f := range r.without("driver", results.FactorFault) {
+		factors = append(factors, cmp.Or(nouns[f], strings.ReplaceAll(strings.TrimPrefix(f, "set."), "_", " ")))
+	}
+
+	what := "Throughput and latency"
+	if r.durability() != nil {
+		what = "Speed and message loss"
+	}
+	what = joined(" of ", what, listed(systems, "system"))
+	switch {
+	case len(r.cells) == 1:
+		return what + " with " + levelWords(r.cells[0].Cell, []string{"flush", "repl"})
+	case len(systems) > 1:
+		return what
+	}
+	return joined(" by ", what, listed(factors, "factor"))
+}
+
+// listed prints "a, b and c", or the number of a longer list.
+func listed(names []string, noun string) string {
+	switch last := len(names) - 1; {
+	case last > 2:
+		return count(len(names), noun)
+	case last > 0:
+		return strings.Join(names[:last], ", ") + " and " + names[last]
+	}
+	return strings.Join(names, "")
 }
 
 func targetKind(c results.Cell) string {

@@ -339,6 +339,9 @@ func (t *systemsTable) table() *page.Table {
 	return out
 }
 
+// costColumns are those that a terminal gets only on request.
+var costColumns = []string{"server CPU", "client CPU", "CPU with load", "msg/flush", "limited by", "of its own tool"}
+
 // detailColumns adds the costs, the bottleneck and the consumers' figures of the cell that represents the system.
 func (s system) detailColumns(row *page.Row) {
 	v := s.cell.any()

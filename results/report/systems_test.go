@@ -75,7 +75,7 @@ func TestSystemsWithConsumers(t *testing.T) {
 	t.Setenv("COLUMNS", "200")
 	require.NoError(t, r.Text(&b))
 	require.Regexp(t, `to consumer p99 +drained`, b.String())
-	require.Regexp(t, `Apache Kafka 4.4.0 .*unknown +7 ms +21 k msg/s +2 ms, 9 ms`, b.String())
+	require.Regexp(t, `Apache Kafka 4.4.0 .* 7 ms +21 k msg/s +2 ms, 9 ms`, b.String())
 	require.Regexp(t, `nats +– +not measured +–`, b.String())
 }
 

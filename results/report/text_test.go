@@ -129,3 +129,15 @@ func TestTextOfBrokenRun(t *testing.T) {
 	require.Contains(t, b.String(), "broken: 3 messages had no response")
 	require.NotContains(t, b.String(), "Works")
 }
+
+// Proves that one setting takes about ten lines, and has the rest on request.
+func TestOneSettingIsBrief(t *testing.T) {
+	t.Setenv("COLUMNS", "80")
+	r := open(t, resultstest.Options{Cells: resultstest.Replicated([]string{"sync"}, []string{"raft"}, []int{1}), DurS: 1})
+	text := written(t, r.Text)
+	require.LessOrEqual(t, strings.Count(text, "\n"), 10, text)
+	for _, detail := range []string{"D5", "limited by", "p99.9", "of CPU", "not copied"} {
+		require.NotContains(t, text, detail)
+		require.Contains(t, written(t, r.Details), detail)
+	}
+}

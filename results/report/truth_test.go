@@ -130,7 +130,7 @@ func TestAdviceIsTrue(t *testing.T) {
 			known(4, perS("async none", 50), is("sync none", truth{PerS: 1e5, Claimed: true})),
 			[]string{
 				cut + "sync flush (claimed), 100 k msg/s, 100 % of the fastest.", killed + ", 50 k msg/s, 50 % of the fastest.",
-				"Durability is claimed, not checked by this run: 1 node (D1).",
+				"Durability is claimed, not checked by this run: 1 node (fsync, 1 node).",
 			},
 		},
 		"fixed rates": {

@@ -29,7 +29,6 @@ func (r *Renderer) verdictBlock(f page.Form, all bool) *page.Block {
 	if len(rows) == 0 {
 		return b
 	}
-	advice := r.howToDecide(rows)
 	switch {
 	case f != page.ForTerminal:
 		rows = rows[:min(len(rows), pageVerdicts)]
@@ -41,10 +40,16 @@ func (r *Renderer) verdictBlock(f page.Form, all bool) *page.Block {
 	b.Title = "Ratios"
 	if hasInterval(rows) {
 		noun = "verdicts"
-		b.Title = "Verdicts, with the ratio and its 99 % interval"
+		b.Title = "Verdicts"
+	}
+	if !all {
+		b.Title = joined(" in ", b.Title, abridge(rows))
+	}
+	if hasInterval(rows) {
+		b.Title += ", with the ratio and its 99 % interval"
 	}
 	axis := verdictAxis(verdict.Band)
-	b.Add(axis.show(f, rows), advice)
+	b.Add(axis.show(f, rows), r.howToDecide(rows))
 	switch n := len(r.decisions); {
 	case len(rows) >= n:
 	case f == page.ForTerminal:
@@ -53,6 +58,20 @@ func (r *Renderer) verdictBlock(f page.Form, all bool) *page.Block {
 		b.Add(page.Folding(fmt.Sprintf("All %d %s", n, noun), axis.show(f, r.verdictRows(r.decisions))))
 	}
 	return b
+}
+
+// abridge fits each row into a line: it removes the counts, and a metric that several rows all have, which it returns.
+func abridge(rows []ratioRow) (metric string) {
+	if metrics := distinct(rows, func(row ratioRow) string { return row.metric }); len(metrics) == 1 && len(rows) > 1 {
+		metric = metrics[0]
+	}
+	for i := range rows {
+		rows[i].counts = ""
+		if metric != "" {
+			rows[i].words = rows[i].String()
+		}
+	}
+	return metric
 }
 
 // mainVerdicts returns the verdicts that answer the question of the run, the most important first.
@@ -121,7 +140,7 @@ func (r *Renderer) verdictRow(d results.Decision) ratioRow {
 	partB := cmp.Or(r.sum.Of(b.ID, m), b.any())
 	amongSystems := a.Cell.Driver != b.Cell.Driver
 
-	row := ratioRow{judged: ofDecision(d)}
+	row := ratioRow{judged: ofDecision(d), metric: m.Title()}
 	row.words = joined(" in ", string(row.outcome), m.Title()) + ", " + row.figures()
 	row.getsRounds = r.asks(d) && r.getsRounds(a) && r.getsRounds(b)
 	caveats := sideCaveats(nameB, partB, amongSystems)

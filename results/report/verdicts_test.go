@@ -53,8 +53,8 @@ func TestOneVerdictEverywhere(t *testing.T) {
 		} {
 			require.Regexp(t, want, written(t, write))
 		}
-		opening, _, _ := strings.Cut(pageOf(t, r), "<table")
-		require.Regexp(t, `class="mark .*`+want, opening, "the chart comes before any table")
+		_, rest, _ := strings.Cut(pageOf(t, r), "<table")
+		require.Regexp(t, `class="mark .*`+want, rest, "the chart comes after the figures")
 	}
 }
 
@@ -67,7 +67,7 @@ func TestCaveatsAndCounts(t *testing.T) {
 			r.Closed.Resources.CompileCPUS = 1
 		}
 	}))
-	require.Contains(t, written(t, r.Text), "- rmq vs kafka: better in throughput, 2.00 × (2.00 to 2.00)\n"+
+	require.Contains(t, written(t, r.Details), "- rmq vs kafka: better in throughput, 2.00 × (2.00 to 2.00)\n"+
 		"  Caveat: kafka: cold JVM.\n  Per message: system calls 0.50 vs 1, syncs 1 vs 1, disk bytes 0 vs 0\n")
 	require.True(t, r.Contests()[0].Proven)
 	require.Contains(t, written(t, func(w io.Writer) error { return r.Export(w, "csv") }), ",0.5,1,,0,")
@@ -82,7 +82,7 @@ func TestCSVKeepsZero(t *testing.T) {
 	require.Equal(t, []string{"", "0"}, []string{rows[1][column], rows[2][column]})
 }
 
-// Proves that a run with a rate and an objective opens with its checks, and that it shows and shades by the p99.
+// Proves that a run with a rate and an objective has its checks, and that it shows and shades by the p99.
 func TestFixedRate(t *testing.T) {
 	const goal = " rate=5000 objective=p99:20ms"
 	o := edited(known(3, p99("async none"+goal, 2), p99("sync none"+goal, 7, 15, 333), p99("sync raft"+goal, 90),
@@ -115,7 +115,7 @@ func TestManyVerdicts(t *testing.T) {
 	for i, rate := range []float64{100, 100, 100, 100, 100, 100, 100, 50} {
 		cells = append(cells, perS(fmt.Sprint("async none flushIntervalCommitLog=", i), rate))
 	}
-	require.Contains(t, written(t, open(t, known(2, cells...)).Text), "Ratios\n- flushIntervalCommitLog 7 ")
+	require.Contains(t, written(t, open(t, known(2, cells...)).Text), "Ratios in throughput\n- flushIntervalCommitLog 7 ")
 	text := written(t, open(t, known(4, cells...)).Text)
 	require.Regexp(t, `interval\n- flushIntervalCommitLog 7 .*\s+worse`, text)
 	require.Equal(t, 5, strings.Count(text, "tied"))

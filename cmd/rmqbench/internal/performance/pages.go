@@ -63,8 +63,7 @@ func (r *Report) fill(w io.Writer, name string) error {
 		"topicRate":     r.topicRate,
 		"otherBuilds":   func() map[string][]string { return r.otherBuilds },
 
-		"headlineRows":    r.headlineRows,
-		"firstParagraphs": firstParagraphs,
+		"headlineRows": r.headlineRows,
 
 		"contests":      r.contests,
 		"memory":        r.memory,

@@ -89,12 +89,3 @@ func (r *Report) repeat(h headline) string {
 	}
 	return command
 }
-
-// firstParagraphs shortens a text, and marks the cut.
-func firstParagraphs(n int, text string) string {
-	paragraphs := strings.Split(text, "\n\n")
-	if len(paragraphs) <= n {
-		return text
-	}
-	return strings.Join(paragraphs[:n], "\n\n") + "\n…"
-}

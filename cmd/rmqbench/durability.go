@@ -22,7 +22,7 @@ func newDurabilityCmd(stdout, stderr io.Writer) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "durability [flags of run]",
 		Short: "Chart throughput against message loss and outage for each mode",
-		Long: "Measure throughput and p99 of each flush and replication mode, " +
+		Long: "Measure throughput and latency of each flush and replication mode, " +
 			"with its message loss and outage after a power cut and after a leader is killed.\n\n" +
 			"This is run with --flush=async,sync --repl=none,async,sync,raft --fault=none,kill,powercut --reps=2 --duration=2s, " +
 			"and takes all its flags: see 'rmqbench run --help'. " +

@@ -65,20 +65,22 @@ func (d *durability) trials(v *cellView, fault string) faultSum {
 	return sumFaults(d.whole.byID[v.Cell.With(map[string]string{results.FactorFault: fault}).ID()])
 }
 
-// speed returns the throughput and the p99 of a cell. A broken one has neither.
-func (d *durability) speed(v *cellView) (rate, p99 strip) {
+// speed returns the throughput and the latencies of a cell. A broken one has none.
+func (d *durability) speed(v *cellView) (rate, p50, p99 strip) {
 	rate = strip{format: results.FormatCount, colour: d.colour(v.Cell), caveat: d.caveat(v)}
 	p99 = strip{format: usText, colour: rate.colour}
+	p50 = p99
 	if !v.ran() || v.broken() {
-		return rate, p99
+		return rate, p50, p99
 	}
 	rate.est = v.rate()
 	if v.latencies().Comparable() {
+		p50.est = v.latencies().P50
 		p99.est = v.p99()
 	} else if rate.caveat == "" {
 		p99.caveat = string(v.latencies().Grade)
 	}
-	return rate, p99
+	return rate, p50, p99
 }
 
 // addTo adds the chart to a page, and then the figures that it leaves out.
@@ -106,8 +108,9 @@ func (d *durability) block(f page.Form) *page.Block {
 		b.Add(d.table(true, d.faults...))
 	default:
 		// One fault fits into 80 columns.
-		for i, fault := range d.faults {
-			b.Add(page.Group("", d.table(i == 0, fault)))
+		b.Add(page.Group("", d.table(true)))
+		for _, fault := range d.faults {
+			b.Add(page.Group("", d.table(false, fault)))
 		}
 	}
 	for _, note := range d.explanations() {
@@ -123,8 +126,9 @@ func (d *durability) table(withSpeed bool, faults ...string) *page.Table {
 		row := t.Row()
 		row.Left("setting", v.Name)
 		if withSpeed {
-			rate, p99 := d.speed(v)
+			rate, p50, p99 := d.speed(v)
 			row.Right("msg/s", rate.text())
+			row.Right("p50", p50.text())
 			row.Right("p99", p99.text())
 		}
 		for _, fault := range faults {

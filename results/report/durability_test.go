@@ -39,11 +39,12 @@ func TestDurability(t *testing.T) {
 	t.Setenv("COLUMNS", "120")
 	text := written(t, r.Text)
 	for _, row := range []string{
-		`async slave +80 k .* 7 of 1 k +250 ms +2\n`,
+		`async slave +80 k +500 µs +1 ms\n`,
+		`async slave +7 of 1 k +250 ms +2\n`,
 		`async slave +0\* of 1 k`,
-		`1 node +20 k .* 7 of 1 k`,
+		`1 node +7 of 1 k`,
 		`1 node +0 \+ unknown of 1 k +1 of 2 back`,
-		`3 nodes +10 k .* not measured`,
+		`3 nodes +not measured`,
 		`3 nodes +0 of 1 k`,
 	} {
 		require.Regexp(t, row, text)

@@ -12,12 +12,13 @@ import (
 
 // The widths of the columns of the durability chart.
 const (
-	speedW  = 120.0
-	lossW   = 175.0
-	outageW = 80.0
+	speedW   = 120.0
+	latencyW = 90.0
+	lossW    = 175.0
+	outageW  = 80.0
 )
 
-// Durability writes a self-contained SVG image with the throughput and the p99 of each setting, beside the loss and the
+// Durability writes a self-contained SVG image with the throughput and the latency of each setting, beside the loss and the
 // outage that faults have caused. It writes nothing unless the run has a setting both with and without a fault.
 func (r *Renderer) Durability(w io.Writer) error {
 	d := r.durability()
@@ -52,7 +53,7 @@ func (d *durability) namesW() (w float64) {
 }
 
 func (d *durability) width() float64 {
-	return d.namesW() + 2*speedW + float64(len(d.faults))*(lossW+outageW)
+	return d.namesW() + speedW + 2*latencyW + float64(len(d.faults))*(lossW+outageW)
 }
 
 // durabilityRowH has room for a figure above its bar.
@@ -62,23 +63,25 @@ const durabilityRowH = 38.0
 func (d *durability) draw(s *svg) {
 	top := s.h + 50
 	s.h = top + float64(len(d.cells))*durabilityRowH + 8
-	var rates, tails []strip
+	var rates, medians, tails []strip
 	for i, v := range d.cells {
 		y := top + float64(i)*durabilityRowH
 		s.line("base", 0, y, s.w, y)
 		s.text("label", "start", 0, y+23, v.Name)
-		rate, p99 := d.speed(v)
+		rate, p50, p99 := d.speed(v)
 		rates = append(rates, rate)
+		medians = append(medians, p50)
 		tails = append(tails, p99)
 	}
 	s.line("base", 0, s.h-8, s.w, s.h-8)
 
 	x := d.namesW()
 	s.text("value", "start", x, top-24, "Without a fault")
-	drawColumn(s, "throughput (msg/s)", rates, point{x, top}, speedW)
-	drawColumn(s, "p99", tails, point{x + speedW, top}, speedW)
+	drawColumn(s, "throughput (msg/s)", rates, point{x, top}, speedW, 0)
+	drawColumn(s, "p50", medians, point{x + speedW, top}, latencyW, 0)
+	drawColumn(s, "p99", tails, point{x + speedW + latencyW, top}, latencyW, 0)
 	for i, fault := range d.faults {
-		d.drawFault(s, fault, point{x + 2*speedW + float64(i)*(lossW+outageW), top})
+		d.drawFault(s, fault, point{x + speedW + 2*latencyW + float64(i)*(lossW+outageW), top})
 	}
 }
 
@@ -114,13 +117,23 @@ func (d *durability) drawFault(s *svg, fault string, at point) {
 			outages[i] = strip{est: results.EstimateOf(sum.outagesUS), format: usText, colour: d.colour(v.Cell)}
 		}
 	}
-	drawColumn(s, "outage", outages, point{at.x + lossW, at.y}, outageW)
+	drawColumn(s, "outage", outages, point{at.x + lossW, at.y}, outageW, d.longestOutageUS())
 }
 
-// drawColumn draws each figure above its bar and its spread, on a linear scale of the column.
-func drawColumn(s *svg, head string, rows []strip, at point, w float64) {
+// longestOutageUS gives the columns of all faults one scale.
+func (d *durability) longestOutageUS() (longest float64) {
+	for _, fault := range d.faults {
+		for _, v := range d.cells {
+			longest = max(longest, results.EstimateOf(d.trials(v, fault).outagesUS).Interval.Hi)
+		}
+	}
+	return longest
+}
+
+// drawColumn draws each figure above its bar and its spread, on a linear scale that reaches at least to end.
+func drawColumn(s *svg, head string, rows []strip, at point, w, end float64) {
 	s.text("axis", "start", at.x, at.y-8, head)
-	sc := scale{hi: 1, from: at.x, to: at.x + w - 20}
+	sc := scale{hi: max(1, end), from: at.x, to: at.x + w - 20}
 	for _, r := range rows {
 		sc.hi = max(sc.hi, r.est.Median, r.est.Interval.Hi)
 	}

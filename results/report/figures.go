@@ -77,7 +77,18 @@ func (v *cellView) usable() bool {
 	return v.any().Comparable()
 }
 
-// tail returns the last line of a cell in a grid: its p99, or the reason why it has none.
+// median returns the p50 of a cell in a grid; "" if it has none.
+func (v *cellView) median() string {
+	if v.unsustained() != nil {
+		return ""
+	}
+	if n := v.neighbour(); n != nil {
+		return "modest p50 " + usText(n.P50.Median)
+	}
+	return "p50 " + usText(v.latencies().P50.Median)
+}
+
+// tail returns the p99 of a cell in a grid, or the reason why it has none.
 func (v *cellView) tail() string {
 	if v.unsustained() != nil {
 		return "not sustained"

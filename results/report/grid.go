@@ -18,12 +18,13 @@ type grid struct {
 	rows, cols []string // the levels of the two factors
 	others     []string // the factors of the blocks
 	cells      []*cellView
+	loads      bool // cells show their offered loads, because the legend cannot name a single one
 	codes      bool // cells show their durability classes
 }
 
 // grid arranges the cells that ran. Rows, columns and blocks keep the order of the matrix.
 func (r *Renderer) grid() *grid {
-	g := &grid{cells: r.ran()}
+	g := &grid{cells: r.ran(), loads: len(r.sharedLoads()) > 1 || slices.Contains(r.varying, "rate")}
 	rest := slices.Clone(r.varying)
 	if len(rest) == 0 {
 		rest = []string{"flush"} // one cell is a table of one field
@@ -157,16 +158,20 @@ func (g *grid) shadeCell(w *page.Web, v *cellView) {
 		return
 	}
 	class := fmt.Sprint("heat", g.heatOf(v))
-	main, second := taken(v.any()), v.tail()
+	main, rest := taken(v.any()), []string{v.median(), v.tail(), g.load(v)}
 	if v.Closed == nil {
-		main, second = second, main
+		main, rest = v.tail(), []string{v.median(), main}
 	}
 	if v.broken() {
 		class += " broken"
 	}
 
 	w.Printf(`<td class="%s" title="%s"><a href="#%s"><b>%s</b> `, class, v.any().Class.Means(), v.Anchor(), v.marked(main))
-	w.Printf(`<small class="sub">%s</small><span>%s</span></a></td>`, v.spread(), second)
+	w.Printf(`<small class="sub">%s</small>`, v.spread())
+	for _, line := range appendNew(nil, rest...) {
+		w.Printf("<span>%s</span>", line)
+	}
+	w.Printf("</a></td>")
 }
 
 // heatStep is 0 (slowest) to 6 (fastest) on the log scale.
@@ -184,10 +189,10 @@ func heatStep(v, lo, hi float64) int {
 	return min(steps-1, max(0, int(x*steps)))
 }
 
-// cellLines returns the lines of a cell in a grid: its rate and its p99, and the spread after the one that ranks it.
+// cellLines returns the lines of a cell in a grid: its rate and its latencies, and the spread after the one that ranks it.
 func (g *grid) cellLines(v *cellView) []string {
 	if v == nil {
-		return []string{"not run", "", ""}
+		return []string{"not run", "", "", "", ""}
 	}
 	first := taken(v.any())
 	if v.broken() {
@@ -196,9 +201,17 @@ func (g *grid) cellLines(v *cellView) []string {
 		first += "  " + v.class()
 	}
 	if v.Closed == nil {
-		return []string{first, v.tail(), v.spread()}
+		return []string{first, v.median(), v.tail(), v.spread(), ""}
 	}
-	return []string{first, v.spread(), v.tail()}
+	return []string{first, v.spread(), v.median(), v.tail(), g.load(v)}
+}
+
+// load prints the load of a cell's latencies, unless the legend has it.
+func (g *grid) load(v *cellView) string {
+	if !g.loads || v.sharedLoad() == 0 {
+		return ""
+	}
+	return "at " + results.FormatCount(v.sharedLoad())
 }
 
 // spread prints the spread of the throughput or, at a fixed rate, of the p99: the offered load has none.
@@ -280,7 +293,7 @@ func (r *Renderer) legend() string {
 		}
 	}
 	if open && !full {
-		text += "; p99 latency"
+		text += "; latency p50, and p99"
 	}
 	switch {
 	case n >= fewRuns && r.run.Manifest.BudgetS > 0:
@@ -292,10 +305,10 @@ func (r *Renderer) legend() string {
 	}
 	switch {
 	case open && full:
-		text += "; p99 latency " + r.openLoad()
+		text += "; latency " + r.openLoad()
 	case open:
 	case alone || !r.run.HasNeighbour():
-		text += "; p99 service time at that speed"
+		text += "; service time at that speed"
 	}
 	if r.run.HasNeighbour() {
 		text += "; modest: the latency of a modest producer beside that load, from its due time"
@@ -322,13 +335,41 @@ func (r *Renderer) openLoad() string {
 		}
 		return "at the load of each setting"
 	}
+	switch loads := r.sharedLoads(); {
+	case len(loads) == 1:
+		return "at an offered load of " + results.FormatRate(loads[0])
+	case len(loads) > 1:
+		return "at an offered load that compared settings share (" + rangeText(loads, results.FormatCount) + " msg/s)"
+	}
 	for _, v := range r.cells {
 		rate := v.Cell.Rate
 		if v.ran() && strings.HasSuffix(rate, "%") && rate != "50%" {
-			return "at " + rate + " of that speed"
+			return "at " + rate + " of each setting's own throughput"
 		}
 	}
-	return "at half of that speed"
+	return "at half of each setting's own throughput"
+}
+
+// sharedLoad returns the load that a cell was offered because the cells that it is compared with were; 0 for any other.
+func (v *cellView) sharedLoad() float64 {
+	if v.Open == nil || slices.ContainsFunc(v.Open.Counted(), func(rep *results.Rep) bool { return rep.Open.Load.RateFrom != results.RateEqual }) {
+		return 0
+	}
+	return v.offered()
+}
+
+// offered returns the scheduled load of the open part, which has none of the noise of the counted one.
+func (v *cellView) offered() float64 {
+	var loads []float64
+	for _, rep := range v.Open.Counted() {
+		loads = append(loads, rep.Open.Load.RatePerS)
+	}
+	return results.Median(loads)
+}
+
+// sharedLoads returns each such load once. Builds and systems have one for each setting of the other factors.
+func (r *Renderer) sharedLoads() []float64 {
+	return filter(distinct(r.cells, (*cellView).sharedLoad), func(load float64) bool { return load > 0 })
 }
 
 // promises lists the durability classes of the run, each with the failure that loses a message.

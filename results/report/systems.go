@@ -317,13 +317,16 @@ func (t *systemsTable) table() *page.Table {
 			row.Right("of rmq", share)
 		}
 
-		// Common schedules get a column each. Without them, each system has its latencies at a load of its own.
+		// Common schedules get a column each. Without them, a system has its latencies at one load.
 		lat := s.cell.latencies()
 		if n := s.cell.neighbour(); n != nil {
 			neighbourColumns(row, n)
 		} else if len(t.schedules) == 0 {
 			row.Right("p50", usText(lat.P50.Median))
 			row.Right("p99", usText(lat.P99.Median))
+			if load := s.cell.sharedLoad(); load > 0 {
+				row.Right("at msg/s", results.FormatCount(load))
+			}
 		}
 		for _, load := range t.schedules {
 			row.Right("p50, p99 at "+results.FormatCount(load), s.latenciesAt(load))

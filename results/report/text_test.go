@@ -141,3 +141,26 @@ func TestOneSettingIsBrief(t *testing.T) {
 		require.Contains(t, written(t, r.Details), detail)
 	}
 }
+
+// atEqualLoad is a run of two flush modes with 40 and 20 k msg/s, and a p50 of 0.3 and 2 ms at 10 k msg/s.
+func atEqualLoad(topics ...int) resultstest.Options {
+	return resultstest.Options{Cells: resultstest.Matrix([]string{"async", "sync"}, topics, []int{64}), Reps: 3, DurS: 1, Edit: func(r *results.Rep) {
+		full, p50 := 40e3, 300.0
+		if r.Cell.Flush == "sync" {
+			full, p50 = 20e3, 2000
+		}
+		r.Closed.Throughput.AckedPerS = full
+		r.Open.Load.RatePerS, r.Open.Load.RateFrom = 10e3, results.RateEqual
+		r.Open.Throughput = results.Throughput{OfferedPerS: 10e3, AckedPerS: 10e3}
+		r.Open.Latency.Response.P50, r.Open.Latency.Response.P99 = p50, 3*p50
+	}}
+}
+
+// Proves that a matrix begins with throughput, p50 and p99 of each cell, and names the load of the latencies.
+func TestLoadIsNamed(t *testing.T) {
+	t.Setenv("COLUMNS", "200")
+	with := func(edit func(*results.Rep)) string { return written(t, open(t, edited(atEqualLoad(1), edit)).Text) }
+	require.Regexp(t, `^.*\n\nasync flush +40 k\n.*\n +p50 300 µs\n +p99 900 µs\n(?s:.*)at an offered load of 10 k msg/s`, with(func(*results.Rep) {}))
+	require.Contains(t, with(func(r *results.Rep) { r.Open.Load.RateFrom = "50% of closed" }), "half of each setting's own")
+	require.Regexp(t, `(?s)at 4 k\n.*at 2 k\n`, with(func(r *results.Rep) { r.Open.Load.RatePerS = r.Closed.Throughput.AckedPerS / 10 }))
+}

@@ -104,7 +104,7 @@ func TestQuickFitsOneScreen(t *testing.T) {
 		r.Closed.Resources.ForeignCPUS = new(1.0)
 	}, Env: func(e *results.Env) { e.Host.Sysctl["vm.dirty_expire_centisecs"] = "60000" }})
 	text := written(t, r.Text)
-	require.LessOrEqual(t, strings.Count(text, "\n"), 23, text)
+	require.LessOrEqual(t, strings.Count(text, "\n"), 25, text)
 	require.NotRegexp(t, `undecided|D3f|isturbed`, text)
 	require.Regexp(t, `(?s)Ratios.*D3f`, written(t, r.Details))
 }

@@ -497,6 +497,9 @@ func compareCell(x, y *CellSummary, m Metric, d Decision, paired bool, opt Compa
 		if why := s.Caveat(x.Cell.Driver != y.Cell.Driver); why != "" {
 			warn("%c: %s", 'A'+i, why)
 		}
+		if m.Unit == "us" && s.Steal() > 0 {
+			warn("%c: steal time raises the latency", 'A'+i)
+		}
 		if s.Valid < s.Reps {
 			warn("%d of %d rounds left out: %s", s.Reps-s.Valid, s.Reps, gateNames(s.Failed))
 		}

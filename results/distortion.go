@@ -1,6 +1,7 @@
 package results
 
 import (
+	"fmt"
 	"slices"
 )
 
@@ -79,6 +80,46 @@ func (r *Run) Distortions() (said []string) {
 	return said
 }
 
+// largeFall is more than the throughput of a healthy round moves on a shared machine.
+const largeFall = 1.0 / 3
+
+// Fall returns the largest share by which the throughput at full speed fell from the first third of a round to the last.
+// It is 0 unless that is a third or more.
+func (s *CellSummary) Fall() (share float64) {
+	for _, rep := range s.counted {
+		for _, phase := range rep.Part(s.Part).Phases {
+			// Archives have no series, so the note is the only record.
+			var percent float64
+			if _, err := fmt.Sscanf(phase.Note, "not_steady: the rate moved by %f", &percent); err == nil {
+				share = max(share, -percent/100)
+			}
+		}
+	}
+	if s.Part != PartClosed || share < largeFall {
+		return 0
+	}
+	return share
+}
+
+// Steal returns the share of the cores that the hypervisor took in at least half of the rounds; 0 if that is too little to
+// raise a latency. A few percent are enough, because they come as stalls of milliseconds.
+func (s *CellSummary) Steal() float64 {
+	var shares []float64
+	for _, rep := range s.counted {
+		r := rep.Part(s.Part)
+		stolen := share(r.Resources.StealS, float64(s.cpus)*r.spanS())
+		if len(r.Hosts) > 0 {
+			stolen = r.worstHost(func(h HostUse) *float64 { return h.StealS })
+		}
+		shares = append(shares, orZero(stolen))
+	}
+	slices.Sort(shares)
+	if len(shares) == 0 || shares[len(shares)/2] <= gateSteal {
+		return 0
+	}
+	return shares[len(shares)/2]
+}
+
 // Caveat returns in a few words why a verdict may not do the cell justice; "" without a reason. That the load did not
 // saturate it matters only among systems: between settings it is part of the question.
 func (s *CellSummary) Caveat(amongSystems bool) string {
@@ -89,6 +130,8 @@ func (s *CellSummary) Caveat(amongSystems bool) string {
 		return "cold JVM"
 	case s.Bottleneck == BottleneckGenerator:
 		return "limited by the load generator"
+	case s.Fall() > 0 && (!amongSystems || s.Unranked == ""):
+		return "throughput fell within a round"
 	case !amongSystems || s.Unranked == "":
 		return ""
 	case s.Bottleneck.OfLoad():

@@ -91,6 +91,7 @@ type CellSummary struct {
 
 	counted []*Rep // the valid repetitions, or all where none is valid
 	all     []*Rep // the broken ones too
+	cpus    int    // of the machine; 0: not known
 }
 
 // ReplicationSummary sums up the replication of a cell over its repetitions.
@@ -145,6 +146,9 @@ func (r *Run) Summarize() *Summary {
 			cs := summarizeCell(c, p)
 			if cs == nil {
 				continue
+			}
+			if r.Env != nil {
+				cs.cpus = r.Env.Host.CPUs
 			}
 			if search := r.Manifest.SearchOf(c.Cell); p == PartClosed && search != nil {
 				cs.Unranked = search.Referee.Objection()

@@ -18,6 +18,7 @@
 //	tried steady hosts            the search for settings and its referees; drift over time; the machines
 //	durability* faultsum          speed beside loss and outage; the trials of a cell
 //	breakdown                     where the time went, and the causes of the slowest messages
+//	marks                         the floor; footnotes on a fall of throughput, on steal time, on a figure near the floor
 //	faults                        outage and loss
 //	objective                     the highest rates that keep a latency
 //	traffic                       ramps, bursts and traces over time; the speed at which a trace fits

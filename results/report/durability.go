@@ -74,9 +74,12 @@ func (d *durability) speed(v *cellView) (rate, p50, p99 strip) {
 		return rate, p50, p99
 	}
 	rate.est = v.rate()
+	rate.marks = v.rateMarks()
 	if v.latencies().Comparable() {
 		p50.est = v.latencies().P50
+		p50.marks = v.latencyMarks(p50Latency)
 		p99.est = v.p99()
+		p99.marks = v.latencyMarks(p99Latency)
 	} else if rate.caveat == "" {
 		p99.caveat = string(v.latencies().Grade)
 	}
@@ -157,7 +160,7 @@ var faultMeanings = map[string]string{
 // explanations returns the paragraphs below the figures.
 func (d *durability) explanations() []string {
 	said := []string{
-		"Without a fault: " + strings.Replace(d.legend(), "Throughput", "throughput", 1),
+		joined(" ", "Without a fault:", strings.Replace(d.legend(), "Throughput", "throughput", 1), d.floorLine()),
 		"Lost: acknowledged and not read back, in all trials; a few trials can show a loss, but not rule one out.",
 		"Outage: the median time to the next acknowledgement.",
 	}

@@ -143,7 +143,7 @@ func drawColumn(s *svg, head string, rows []strip, at point, w, end float64) {
 			s.text("none", "start", at.x, y+23, r.text())
 			continue
 		}
-		s.text("value", "start", at.x, y+16, r.format(r.est.Median))
+		s.text("value", "start", at.x, y+16, r.format(r.est.Median)+r.marks)
 		if r.caveat != "" {
 			s.text("none", "start", at.x, y+31, r.caveat)
 			continue

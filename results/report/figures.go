@@ -85,7 +85,7 @@ func (v *cellView) median() string {
 	if n := v.neighbour(); n != nil {
 		return "modest p50 " + usText(n.P50.Median)
 	}
-	return "p50 " + usText(v.latencies().P50.Median)
+	return "p50 " + v.latencyText(p50Latency)
 }
 
 // tail returns the p99 of a cell in a grid, or the reason why it has none.
@@ -94,9 +94,9 @@ func (v *cellView) tail() string {
 		return "not sustained"
 	}
 	if n := v.neighbour(); n != nil {
-		return "modest p99 " + usText(n.P99.Median)
+		return "modest p99 " + usText(n.P99.Median) + v.latencyMarks(p99Latency)
 	}
-	return "p99 " + usText(v.p99().Median)
+	return "p99 " + v.latencyText(p99Latency)
 }
 
 // notSustained names the settings whose load was not taken, with the cause.

@@ -158,7 +158,7 @@ func (g *grid) shadeCell(w *page.Web, v *cellView) {
 		return
 	}
 	class := fmt.Sprint("heat", g.heatOf(v))
-	main, rest := taken(v.any()), []string{v.median(), v.tail(), g.load(v)}
+	main, rest := v.rateText(), []string{v.median(), v.tail(), g.load(v)}
 	if v.Closed == nil {
 		main, rest = v.tail(), []string{v.median(), main}
 	}
@@ -194,7 +194,7 @@ func (g *grid) cellLines(v *cellView) []string {
 	if v == nil {
 		return []string{"not run", "", "", "", ""}
 	}
-	first := taken(v.any())
+	first := v.rateText()
 	if v.broken() {
 		first = results.FormatCount(v.rate().Median) + "  BROKEN"
 	} else if g.codes {
@@ -360,11 +360,7 @@ func (v *cellView) sharedLoad() float64 {
 
 // offered returns the scheduled load of the open part, which has none of the noise of the counted one.
 func (v *cellView) offered() float64 {
-	var loads []float64
-	for _, rep := range v.Open.Counted() {
-		loads = append(loads, rep.Open.Load.RatePerS)
-	}
-	return results.Median(loads)
+	return medianOf(v.Open.Counted(), func(rep *results.Rep) float64 { return rep.Open.Load.RatePerS })
 }
 
 // sharedLoads returns each such load once. Builds and systems have one for each setting of the other factors.

@@ -66,7 +66,7 @@ func (t *byDelay) put(name string, c results.Cell, value string) {
 func (r *Renderer) delayTable() *page.Table {
 	t := byDelay{page.Table{Unpadded: true}, map[string]*page.Row{}}
 	for _, v := range r.ran() {
-		text := taken(v.any())
+		text := v.rateText()
 		if v.broken() {
 			text = "BROKEN"
 		} else if v.Closed == nil {

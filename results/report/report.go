@@ -74,6 +74,7 @@ func render(st *results.Store, run *results.Run) (*Renderer, error) {
 			ID:     c.Cell.ID(),
 			Runs:   c,
 			Search: run.Manifest.SearchOf(c.Cell),
+			floors: floorsOf(run.Manifest, c.Cell.ID()),
 		}
 		v.Closed = r.sum.Find(v.ID, results.PartClosed)
 		v.Open = r.sum.Find(v.ID, results.PartOpen)
@@ -175,6 +176,7 @@ type cellView struct {
 	Closed *results.CellSummary // nil when the part did not run
 	Open   *results.CellSummary
 	Search *results.Search // nil without one
+	floors []results.Floor
 }
 
 // nameBy names the cell by some factors. Another system goes by its own name and version, not by the name of its driver.

@@ -164,6 +164,7 @@ func (r *Renderer) headline(f page.Form, detailed bool) *page.Block {
 			page.Group("", r.meritCharts()...),
 			page.Group("grid", r.systemCurves()...),
 			page.Aside(r.legend()),
+			page.Aside(r.floorLine()),
 		)
 	case f == page.ForTerminal && len(r.cells) == 1 && r.cells[0].ran():
 		return b.Add(r.objectiveTables(), r.cells[0].screen(detailed))
@@ -178,6 +179,7 @@ func (r *Renderer) headline(f page.Form, detailed bool) *page.Block {
 			r.objectiveTables(),
 			r.withCharts(g.part(f)),
 			page.Aside(r.legend()),
+			page.Aside(r.floorLine()),
 		)
 	}
 	if t := r.curveTable(); !t.Empty() {

@@ -23,6 +23,9 @@ func (v *cellView) screen(detailed bool) *page.Block {
 	figures := &page.Facts{Width: 12}
 	figures.Add("setting", levelWords(c, setting))
 	v.addSpeed(figures, detailed)
+	if floor := floorText([]*cellView{v}); floor != "" {
+		figures.Add("floor", floor)
+	}
 	if detailed {
 		v.addCost(figures)
 	}
@@ -37,7 +40,7 @@ func (v *cellView) screen(detailed bool) *page.Block {
 // addSpeed adds the rate and the latencies.
 func (v *cellView) addSpeed(f *page.Facts, detailed bool) {
 	if p := v.Closed; p != nil {
-		rate := takenRate(p)
+		rate := takenRate(p) + v.rateMarks()
 		if spread := countSpread(p.Rate); spread != "" {
 			rate += " (" + spread + ")"
 		}
@@ -50,7 +53,7 @@ func (v *cellView) addSpeed(f *page.Facts, detailed bool) {
 			f.Add("limited by", limited(p))
 		}
 		if p.Grade != results.GradeNotSustained && (detailed || v.Open == nil) {
-			f.Add("service time", v.whose()+percentiles(p, detailed)+" at full speed")
+			f.Add("service time", v.whose()+v.percentiles(p, detailed)+" at full speed")
 		}
 		v.addNeighbour(f)
 	}
@@ -66,7 +69,7 @@ func (v *cellView) addSpeed(f *page.Facts, detailed bool) {
 		if p.Rate.Median < 0.99*p.Offered {
 			at = takenRate(p)
 		}
-		f.Add("latency", percentiles(p, detailed)+" at "+at)
+		f.Add("latency", v.percentiles(p, detailed)+" at "+at)
 		if v.Closed == nil && v.spread() != "" {
 			f.Add("", "spread of p99 "+v.spread())
 		}
@@ -74,8 +77,11 @@ func (v *cellView) addSpeed(f *page.Facts, detailed bool) {
 }
 
 // percentiles prints the latencies of a part in one line.
-func percentiles(p *results.CellSummary, detailed bool) string {
+func (v *cellView) percentiles(p *results.CellSummary, detailed bool) string {
 	text := fmt.Sprintf("p50 %s, p99 %s", usText(p.P50.Median), usText(p.P99.Median))
+	if p == v.latencies() {
+		text = fmt.Sprintf("p50 %s, p99 %s", v.latencyText(p50Latency), v.latencyText(p99Latency))
+	}
 	if detailed {
 		text += fmt.Sprintf(", p99.9 %s, max %s", p999Text(p), usText(p.Max))
 	}

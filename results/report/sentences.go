@@ -72,6 +72,7 @@ func (r *Renderer) troubles() []sentence {
 	if !m.Complete {
 		ss = append(ss, trouble(nil, "The run is incomplete (%s): what is here was measured.", orUnknown(m.Reason)))
 	}
+	ss = append(ss, r.footnotes()...)
 	ss = append(ss, r.notSustained()...)
 	ss = append(ss, r.failedNeighbours()...)
 	ss = append(ss, r.missedObjectives()...)

@@ -17,6 +17,7 @@ type strip struct {
 	format func(float64) string
 	anchor string // the cell that its name links to
 	caveat string // why it takes no place among the other rows
+	marks  string // after its figure
 	colour int    // of its system
 }
 
@@ -25,7 +26,7 @@ func (r strip) text() string {
 	if r.est.N == 0 {
 		return orDash(r.caveat)
 	}
-	return joined(" ", r.format(r.est.Median), r.caveat)
+	return joined(" ", r.format(r.est.Median)+r.marks, r.caveat)
 }
 
 // dots returns a dot for each value.

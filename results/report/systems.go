@@ -306,7 +306,7 @@ func (t *systemsTable) table() *page.Table {
 		if onlyLatency {
 			row.Right("msg/s", "–")
 		} else {
-			row.Right("msg/s", s.cell.marked(taken(s.cell.any())))
+			row.Right("msg/s", s.cell.marked(s.cell.rateText()))
 			if fullSpeed {
 				row.Left("spread", s.cell.spread())
 			} else {
@@ -318,12 +318,11 @@ func (t *systemsTable) table() *page.Table {
 		}
 
 		// Common schedules get a column each. Without them, a system has its latencies at one load.
-		lat := s.cell.latencies()
 		if n := s.cell.neighbour(); n != nil {
 			neighbourColumns(row, n)
 		} else if len(t.schedules) == 0 {
-			row.Right("p50", usText(lat.P50.Median))
-			row.Right("p99", usText(lat.P99.Median))
+			row.Right("p50", s.cell.latencyText(p50Latency))
+			row.Right("p99", s.cell.latencyText(p99Latency))
 			if load := s.cell.sharedLoad(); load > 0 {
 				row.Right("at msg/s", results.FormatCount(load))
 			}
@@ -404,7 +403,7 @@ func (s system) latenciesAt(schedule float64) string {
 	case !v.usable():
 		return "not sustained"
 	}
-	return usText(v.Open.P50.Median) + ", " + usText(v.Open.P99.Median)
+	return v.latencyText(p50Latency) + ", " + v.latencyText(p99Latency)
 }
 
 // remarks lists the settings of each system, and the reasons why something was not measured.

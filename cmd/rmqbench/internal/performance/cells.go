@@ -115,7 +115,13 @@ func (c cell) show(figure string) string {
 	return figure
 }
 
-func (c cell) throughput() string { return c.show(countWithSpread(c.Rate)) }
+func (c cell) throughput() string {
+	text := countWithSpread(c.Rate)
+	if fall := c.Fall(); fall > 0 {
+		text += ", fell by " + results.FormatPercent(fall) + " in a round"
+	}
+	return c.show(text)
+}
 
 // rankedThroughput marks a figure that may be too low for a comparison of systems.
 func (c cell) rankedThroughput() string {

@@ -10,15 +10,6 @@ import (
 // besideMatrix is the most rows of a chart that is drawn beside the matrix. A larger one has longer names, too.
 const besideMatrix = 8
 
-// withCharts returns the matrix with the charts of all its cells.
-func (r *Renderer) withCharts(g page.Part) *page.Block {
-	class := "first"
-	if len(r.cells) > besideMatrix {
-		class = ""
-	}
-	return page.Group(class, g).Add(r.meritCharts()...)
-}
-
 // meritCharts puts the throughput of all cells on one axis, and the p99 of those at a fixed rate on another.
 func (r *Renderer) meritCharts() (charts []page.Part) {
 	var rates, latencies, missing []strip

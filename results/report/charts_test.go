@@ -58,13 +58,13 @@ func TestChartsAtFixedRates(t *testing.T) {
 	require.Regexp(t, `class="interval".*"value"[^>]*>2 ms<.*"value"[^>]*>not sustained<`, chartOf(t, r, "p99 latency"))
 
 	curve := []outcome{p99("async none rate=1000", 1, 2), p99("async none rate=2000", 2, 3), perS("async none rate=8000", 2)}
-	chart := chartOf(t, open(t, known(2, curve...)), "Latency over load")
+	chart := chartOf(t, open(t, known(2, curve...)), "p99 latency over load")
 	require.Equal(t, 2, strings.Count(chart, "whisker of0"))
 	require.Regexp(t, `>p99 latency<.*>not sustained at 8 k msg/s<`, chart)
 
 	chart = written(t, open(t, known(2, append(curve, perS("async none rate=1000 driver=nats", 0.1))...)).Curves)
 	require.Equal(t, 2, strings.Count(chart, "whisker of0"))
-	require.Regexp(t, `>p99 latency<.*>nats: not sustained at 1 k msg/s<`, chart)
+	require.Regexp(t, `>p99 latency<.*nats: not sustained at 1 k msg/s<`, chart)
 }
 
 // Proves that the published picture admits all that the tables do, and that a system has its colour in every chart.

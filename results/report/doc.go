@@ -25,7 +25,7 @@
 //	neighbour                     a modest producer beside a bulk job
 //	repeat                        the command that repeats a run
 //	logs kernel                   the columns of embedded logs; settings of the kernel
-//	loadcurve systemcurves        latency over load
+//	loadcurve curvechart          latency over load: its points; its charts
 //	contenders ranking            which modes and systems are compared, by which figure, and what a win needs
 //	sentences figures groups      its words and numbers; grouping in the order of the matrix
 //	tables cellpage               its details; the part of each cell

@@ -26,6 +26,7 @@ func curves() resultstest.Options {
 		share, _ := strconv.ParseFloat(strings.TrimSuffix(r.Cell.Rate, "%"), 64)
 		r.Open.Throughput.AckedPerS, r.Open.Throughput.OfferedPerS = share*1000, share*1000
 		r.Open.Latency.Response.P50, r.Open.Latency.Response.P99 = share*10, share*100
+		r.Open.Load.RatePerS = share * 1000
 		r.Closed.Throughput.AckedPerS = 100_000
 	}}
 }
@@ -40,7 +41,7 @@ func TestLatencyOverLoad(t *testing.T) {
 	require.NoError(t, r.HTML(&page, report.HTMLOptions{LinkBase: "-"}))
 	require.Regexp(t, `(?s)async flush +10% +10 k +100 µs +1 ms .*50% +50 k +500 µs +5 ms .*70% .*90% .*sync flush +10%`, text.String())
 	require.Regexp(t, `(?s)\| async flush \| 10% +\| +10 k .*\| sync flush +\| 10%`, md.String())
-	require.Equal(t, 2, strings.Count(page.String(), `aria-label="Latency over load"`))
+	require.Equal(t, 2, strings.Count(page.String(), ` latency over load"><`))
 	for _, form := range []string{text.String(), md.String()} {
 		require.NotContains(t, form, "times the throughput of rate")
 	}
@@ -57,4 +58,37 @@ func TestBacklogIsTold(t *testing.T) {
 	require.NoError(t, open(t, o).Text(&text))
 	require.Contains(t, text.String(), ", 1GiB backlog, 3 consumer groups\n")
 	require.Contains(t, strings.Join(strings.Fields(text.String()), " "), "backlog 1.05 M messages drained in 4 s, at 262 k msg/s per consumer group, while ")
+}
+
+// withCurve adds a load with a median p50 of 200 µs, and one that is not sustained.
+func withCurve(o resultstest.Options) resultstest.Options {
+	return edited(o, func(r *results.Rep) {
+		us := []float64{900, 100, 200}[r.Block]
+		r.Curve = []results.LoadPoint{
+			{OfferedPerS: 2e3, AckedPerS: 2e3, Latency: results.Latency{P50: us, P99: 2 * us}, Sustained: true},
+			{OfferedPerS: 18e3, AckedPerS: 15e3, Latency: results.Latency{P50: 9e6, P99: 9e6}},
+		}
+	})
+}
+
+// Proves that a matrix has the curves of all modes and the floor in one chart for each percentile and number of topics,
+// and their points in the details.
+func TestCurvesOfMatrix(t *testing.T) {
+	t.Setenv("COLUMNS", "200")
+	r := open(t, withFloor(withCurve(atEqualLoad(1, 256))))
+	for _, title := range []string{"p50 latency over load: 1 topic", "p99 latency over load: 256 topics"} {
+		chart := chartOf(t, r, title)
+		require.Regexp(t, `>async flush<.*>sync flush<.*>floor<.*not sustained at 18 k`, chart)
+		require.Equal(t, 2*2+1, strings.Count(chart, "<circle"))
+	}
+	require.Regexp(t, `async flush, 1 topic +2 k +200 µs +400 µs .* 40 k\n +10 k +300 µs.*\n +15 k of 18 k +– +–`, written(t, r.Details))
+	require.NotContains(t, written(t, r.Text), "200 µs")
+}
+
+// Proves that the settings of one mode are the curves, and that nine of them take two charts.
+func TestManyCurves(t *testing.T) {
+	o := withCurve(atEqualLoad(1, 2, 3, 4, 5, 6, 7, 8, 9))
+	o.Cells = o.Cells[:9]
+	o.Reps = 1
+	require.Equal(t, 2, strings.Count(pageOf(t, open(t, o)), `aria-label="p50 latency over load"`))
 }

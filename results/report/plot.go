@@ -41,6 +41,8 @@ type series struct {
 	points  []point            // a y of NaN breaks the line
 	rounds  []results.Estimate // of each point, which then gets a dot and a whisker; may be nil
 	stopped bool               // a cross ends the line
+	limit   float64            // gets a stroke on the horizontal axis; 0: none
+	level   bool               // a single point is drawn as a line across the plot
 }
 
 // add appends the median of some rounds.
@@ -157,23 +159,33 @@ func (p *plot) draw(s *svg) (xs, ys scale) {
 	}
 	p.drawLimits(s, xs, ys)
 	for _, l := range p.lines {
-		ps := place(l.points, xs, ys)
-		s.path(lineClass(l.colour, l.dash), ps)
-		for i, e := range l.rounds {
-			if lo, hi, ok := spread(e); ok {
-				s.whisker(fmt.Sprint("whisker of", l.colour), point{ps[i].x, ys.clamp(lo)}, point{ps[i].x, ys.clamp(hi)}, point{4, 0})
-			}
-			tip := fmt.Sprintf("%s at %s: %s", l.name, p.x.format(l.points[i].x), p.y.format(e.Median))
-			s.dot(fmt.Sprint("dot", l.colour), ps[i].x, ps[i].y, 3, tip)
-		}
-		if last := len(ps) - 1; l.stopped && last >= 0 {
-			s.cross(lineClass(l.colour, 0), ps[last].x, ps[last].y, 6, "it does not get further")
-		}
+		p.drawLine(s, l, xs, ys)
 	}
 	for _, note := range p.notes {
 		s.paragraph("none", note)
 	}
 	return xs, ys
+}
+
+func (p *plot) drawLine(s *svg, l series, xs, ys scale) {
+	ps := place(l.points, xs, ys)
+	s.path(lineClass(l.colour, l.dash), ps)
+	for i, e := range l.rounds {
+		if lo, hi, ok := spread(e); ok {
+			s.whisker(fmt.Sprint("whisker of", l.colour), point{ps[i].x, ys.clamp(lo)}, point{ps[i].x, ys.clamp(hi)}, point{4, 0})
+		}
+		tip := fmt.Sprintf("%s at %s: %s", l.name, p.x.format(l.points[i].x), p.y.format(e.Median))
+		s.dot(fmt.Sprint("dot", l.colour), ps[i].x, ps[i].y, 3, tip)
+	}
+	if last := len(ps) - 1; l.stopped && last >= 0 {
+		s.cross(lineClass(l.colour, 0), ps[last].x, ps[last].y, 6, "it does not get further")
+	}
+	if l.level && len(ps) == 1 {
+		s.line(lineClass(l.colour, l.dash), xs.from, ps[0].y, xs.to, ps[0].y)
+	}
+	if l.limit > 0 {
+		s.line(lineClass(l.colour, l.dash), xs.at(l.limit), ys.from, xs.at(l.limit), ys.from-23)
+	}
 }
 
 // drawLimits draws the limits that are on the scale, and names those that are off it.

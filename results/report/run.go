@@ -160,32 +160,23 @@ func (r *Renderer) headline(f page.Form, detailed bool) *page.Block {
 			card.Add(table, page.ListOf("  ", t.remarks()))
 			b.Add(card)
 		}
-		return b.Add(
-			page.Group("", r.meritCharts()...),
-			page.Group("grid", r.systemCurves()...),
-			page.Aside(r.legend()),
-			page.Aside(r.floorLine()),
-		)
+		return b.Add(page.Aside(r.legend()), page.Aside(r.floorLine()), r.curveBlock(detailed), page.Group("", r.meritCharts()...))
 	case f == page.ForTerminal && len(r.cells) == 1 && r.cells[0].ran():
-		return b.Add(r.objectiveTables(), r.cells[0].screen(detailed))
+		return b.Add(r.objectiveTables(), r.cells[0].screen(detailed), r.curveBlock(detailed))
 	}
 
 	// Where curves show all cells, the matrix would only repeat them.
 	g := r.grid()
 	g.codes = detailed && f == page.ForTerminal // the other forms have a table of settings
-	if len(g.rows) > 0 && !r.onlyCurves() {
-		b.Add(
-			r.neighbourTable(),
-			r.objectiveTables(),
-			r.withCharts(g.part(f)),
-			page.Aside(r.legend()),
-			page.Aside(r.floorLine()),
-		)
+	if len(g.rows) == 0 || r.onlyCurves() {
+		return b.Add(r.curveBlock(detailed))
 	}
-	if t := r.curveTable(); !t.Empty() {
-		b.Add(page.Group("grid", r.curveCharts()...), t, page.Aside(curveLegend))
+	b.Add(r.neighbourTable(), r.objectiveTables())
+	legend := page.Group("", page.Aside(r.legend()), page.Aside(r.floorLine()))
+	if len(r.cells) > besideMatrix {
+		return b.Add(g.part(f), legend, r.curveBlock(detailed)).Add(r.meritCharts()...)
 	}
-	return b
+	return b.Add(page.Group("first", g.part(f)).Add(r.meritCharts()...), legend, r.curveBlock(detailed))
 }
 
 // circumstances describes when, where and for how long the run was measured.

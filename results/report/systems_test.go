@@ -264,7 +264,7 @@ func TestSystemsUnderLoads(t *testing.T) {
 	require.NoError(t, r.Text(&text))
 	golden(t, "loads.txt", text.Bytes())
 	require.NoError(t, r.HTML(&page, report.HTMLOptions{}))
-	require.Equal(t, 2, strings.Count(page.String(), `aria-label="Latency over load, all systems"`))
+	require.Equal(t, 2, strings.Count(page.String(), `aria-label="p99 latency over load: `))
 	require.NotContains(t, page.String(), "limited by: flush", "the tables of systems call that the disk")
 	require.Contains(t, page.String(), "limited by: disk")
 	require.NoError(t, r.Curves(&curves))

@@ -17,7 +17,7 @@ import (
 )
 
 func newCompareCmd(stdout, stderr io.Writer) *cobra.Command {
-	var metrics, format, by, html string
+	var metrics, format, by, html, svg string
 	var opt results.CompareOptions
 	var slower float64
 	failIfSlower := typed(&slower, orWord(parseShare, "", 0), "")
@@ -67,7 +67,7 @@ With --by=FACTOR=LEVEL it compares within one run: B is the cells with that leve
 			}
 
 			// Two failover runs also have the unavailable window, which is not a metric.
-			plain := by == "" && html == "" && failIfSlower.text == "" && metrics == ""
+			plain := by == "" && html == "" && svg == "" && failIfSlower.text == "" && metrics == ""
 			if plain && resultdir.Has(dirs[0], results.FailoverFile) && resultdir.Has(dirs[1], results.FailoverFile) {
 				return compareFailover(stdout, dirs, format, opt.Band)
 			}
@@ -104,6 +104,11 @@ With --by=FACTOR=LEVEL it compares within one run: B is the cells with that leve
 			if err := writeFile(stderr, html, page); err != nil {
 				return err
 			}
+			if svg != "" {
+				if err := writeCharts(stderr, svg, page, nil); err != nil {
+					return err
+				}
+			}
 			if failIfSlower.text != "" {
 				code, why := c.SlowerBy(slower)
 				fmt.Fprintln(stderr, "rmqbench:", why)
@@ -121,6 +126,7 @@ With --by=FACTOR=LEVEL it compares within one run: B is the cells with that leve
 	cmd.Flags().StringVar(&by, "by", "",
 		"compare within one run: `FACTOR=LEVEL` with the other levels, FACTOR=B,A, or a FACTOR of two levels")
 	cmd.Flags().StringVar(&html, "html", "", "also write a self-contained HTML report to this `file`")
+	cmd.Flags().StringVar(&svg, "svg", "", "also write the chart of the ratios to this `file`")
 	cmd.Flags().StringVar(&format, "format", "text", "output `format`: text, md, json")
 	cmd.Flags().Var(typed(&opt.Band, orWord(parseShare, "", 0), "5%"), "band",
 		"two sides are tied if the interval of their ratio is within this `share`")

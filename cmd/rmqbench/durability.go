@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"io"
 	"slices"
 
@@ -71,22 +70,4 @@ func (f *runFlags) forDurability(noDrive string) {
 	}
 	f.preset("segment", "64MiB")
 	f.preset("probe-budget", "6s")
-}
-
-// durabilityOf returns a function for writeFile that draws the chart of the run in dir.
-func durabilityOf(dir string) func(io.Writer) error {
-	return func(w io.Writer) error {
-		r, err := openRun(dir)
-		if err != nil {
-			return err
-		}
-		var chart bytes.Buffer
-		if err := r.Durability(&chart); err != nil {
-			return err
-		}
-		if chart.Len() == 0 {
-			return usage("--svg needs a run with and without faults: measure one with rmqbench durability")
-		}
-		return copyOf(chart.Bytes())(w)
-	}
 }

@@ -32,7 +32,8 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 		Short: "Print the report of a run",
 		Long:  "Print the report of a run, or write it as HTML, Markdown or JSON.\n\nDIR is the --out of a run, or its archive.",
 		Example: `  rmqbench report results/mine --details
-  rmqbench report results/mine --html report.html`,
+  rmqbench report results/mine --html report.html
+  rmqbench report results/mine --svg charts/`,
 		Args: args(cobra.ExactArgs(1), "the directory of one run, or its archive"),
 		RunE: func(_ *cobra.Command, dirs []string) error {
 			var tmp scratch
@@ -55,8 +56,10 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 			if err != nil {
 				return &exitError{exitUsage, err}
 			}
-			if err := writeFile(stderr, svg, durabilityOf(dir)); err != nil {
-				return err
+			if svg != "" {
+				if err := writeCharts(stderr, svg, show.html, durabilityOf(dir)); err != nil {
+					return err
+				}
 			}
 			if err := writeFile(stderr, html, show.html); err != nil {
 				return err
@@ -77,7 +80,7 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 	cmd.Flags().SortFlags = false
 	cmd.Flags().StringVar(&html, "html", "", "write a self-contained HTML report to this `file`")
 	cmd.Flags().StringVar(&md, "md", "", "write Markdown to this `file`")
-	cmd.Flags().StringVar(&svg, "svg", "", "write the durability chart to this `file`")
+	cmd.Flags().StringVar(&svg, "svg", "", svgUsage)
 	cmd.Flags().BoolVar(&details, "details", false, detailsUsage)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.Flags().StringVar(&publish.page, "publish", "",

@@ -6,5 +6,6 @@
 //
 //	page table              the parts of a page; a column is one line in the function of its table
 //	terminal markdown html  the writers
+//	image                   charts as files
 //	width                   the width of a terminal, and line breaks
 package page

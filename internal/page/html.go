@@ -37,7 +37,11 @@ const pageFrame = `<!doctype html>
 `
 
 // Web writes pages as HTML: one file that fetches nothing.
-type Web struct{ b strings.Builder }
+type Web struct {
+	b       strings.Builder
+	subject string         // the title of the enclosing block that names its charts
+	files   map[string]int // counts the charts by name
+}
 
 // htmlPage returns a page as a whole document, with the style and the script inside.
 func htmlPage(page *Block) string {
@@ -105,6 +109,10 @@ func (w *Web) block(b *Block, level int) {
 		w.Printf("<details%s><summary>%s</summary>\n", attrs, head.HTML())
 	}
 
+	if b.NamesCharts {
+		w.subject = b.Title
+		defer func() { w.subject = "" }()
+	}
 	if b.Lead != "" {
 		w.part(Text{Text: b.Lead, Class: "lead"}, level)
 	}
@@ -134,12 +142,7 @@ func (w *Web) part(p Part, level int) {
 	case Markup:
 		w.Printf("%s", template.HTML(p))
 	case Chart:
-		class := "scroll"
-		if p.Wide {
-			class += " wide"
-		}
-		w.Printf(`<figure><h4>%s</h4><div class="%s">%s</div><figcaption>%s</figcaption></figure>`+"\n",
-			p.Title, class, p.Picture, p.Caption)
+		w.chart(p)
 	case Commands:
 		for _, c := range p {
 			w.Printf(`<p class="cmd"><span>%s</span><code>%s</code>`+
@@ -161,7 +164,7 @@ func jump(id string) template.HTML {
 	if id == "" {
 		return ""
 	}
-	return HTMLOf(`&nbsp;<a class="jump" href="#%s" aria-label="show the details">↓</a>`, id)
+	return HTMLOf(`&nbsp;<a class="jump" href="#%s" aria-label="show the details">→</a>`, id)
 }
 
 func (w *Web) list(l List) {

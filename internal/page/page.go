@@ -49,6 +49,8 @@ type Block struct {
 	Class string
 	Chips []Chip // beside the title
 	Fold  Fold
+	// NamesCharts puts the title before that of each saved chart, where several blocks have the same charts.
+	NamesCharts bool
 }
 
 // Fold selects whether a reader can hide the parts of a block, and whether they start hidden.

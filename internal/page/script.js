@@ -56,6 +56,29 @@
       else { document.execCommand("copy"); done(); }
     });
   });
+  // A chart as a file, with a heading and the style of the page.
+  document.querySelectorAll("button.save").forEach(function (b) {
+    b.addEventListener("click", function () {
+      var figure = b.closest("figure"), svg = figure.querySelector("svg").cloneNode(true), box = svg.viewBox.baseVal;
+      var w = Math.max(box.width, 7.5 * figure.dataset.title.length) + 24, h = box.height + 48;
+      function add(name, text) {
+        var el = svg.appendChild(document.createElementNS(svg.namespaceURI, name));
+        el.textContent = text;
+        return el;
+      }
+      add("style", document.querySelector("style").textContent + ".chart { background: var(--card); } .cursor { display: none; }");
+      var heading = add("text", figure.dataset.title);
+      heading.setAttribute("class", "value");
+      heading.setAttribute("y", -12);
+      svg.setAttribute("viewBox", [-12, -36, w, h].join(" "));
+      svg.setAttribute("width", w);
+      svg.setAttribute("height", h);
+      var link = document.createElement("a");
+      link.href = URL.createObjectURL(new Blob([new XMLSerializer().serializeToString(svg)], { type: "image/svg+xml" }));
+      link.download = figure.dataset.file;
+      link.click();
+    });
+  });
   // A link to a folded cell unfolds it; paper shows everything.
   function unfold() {
     var el = location.hash && document.getElementById(location.hash.slice(1));

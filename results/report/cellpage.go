@@ -38,10 +38,11 @@ func (r *Renderer) cellBlocks(o HTMLOptions) (blocks []page.Part, err error) {
 func (r *Renderer) cellBlock(v *cellView, o HTMLOptions) (*page.Block, error) {
 	s := v.any()
 	b := &page.Block{
-		Title: fmt.Sprintf("%d. %s", v.Num, page.UpperFirst(v.Name)),
-		ID:    v.Anchor(),
-		Class: "card cell",
-		Fold:  page.Folded,
+		Title:       fmt.Sprintf("%d. %s", v.Num, page.UpperFirst(v.Name)),
+		ID:          v.Anchor(),
+		NamesCharts: true,
+		Class:       "card cell",
+		Fold:        page.Folded,
 	}
 	if v.Num <= openCells {
 		b.Fold = page.Unfolded

@@ -58,7 +58,7 @@ func TestHTMLGolden(t *testing.T) {
 }
 
 var (
-	address = regexp.MustCompile(`(?i)(https?:|//[a-z0-9]|\bftp:|data:|javascript:|@import|url\()`)
+	address = regexp.MustCompile(`(?i)(https?:|//[a-z0-9]|\bftp:|data:|javascript:|@import|\burl\()`)
 	loads   = regexp.MustCompile(`(?i)<(link|iframe|object|embed|img|image|use|base|form|video|audio|source)\b|\b(src|srcset|xlink:href|action|poster|background)\s*=`)
 	href    = regexp.MustCompile(`(?i)\bhref="([^"]*)"`)
 	fetches = regexp.MustCompile(`\b(fetch|XMLHttpRequest|WebSocket|EventSource|importScripts|sendBeacon|import)\b\s*\(`)

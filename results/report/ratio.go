@@ -221,7 +221,43 @@ func (a ratioAxis) chart(rows []ratioRow) page.Chart {
 		}
 		w.Printf("</div>\n")
 	}
+	w.Printf("<div hidden>%s</div>", a.image(rows).close())
 	return page.Chart{Picture: w.HTML(), Caption: page.HTMLOf("%s", a.caption)}
+}
+
+// image draws the same chart as SVG, for saving.
+func (a ratioAxis) image(rows []ratioRow) *svg {
+	const trackW, rowH = 320.0, 24.0
+	var namesW, wordsW float64
+	for _, row := range rows {
+		namesW = max(namesW, 1.2*textWidth(row.name)+16)
+		wordsW = max(wordsW, 1.45*textWidth(row.words)+16)
+	}
+	sc, step := ratioScale(rows)
+	sc.from, sc.to = namesW, namesW+trackW
+
+	s := newChart(namesW+trackW+wordsW, "Ratios")
+	s.text("tick", "middle", sc.at(1/step), 12, fmt.Sprintf("%g× %s", step, a.left))
+	s.text("tick", "middle", sc.at(1), 12, a.middle)
+	s.text("tick", "middle", sc.at(step), 12, fmt.Sprintf("%g× %s", step, a.right))
+	s.h = 18
+	for _, row := range rows {
+		y := s.h + rowH/2
+		s.text("label", "start", 0, y+4, row.name)
+		s.rect("warmup", sc.at(1/(1+a.band)), s.h, sc.at(1+a.band)-sc.at(1/(1+a.band)), rowH, 0)
+		s.line("event", sc.at(1), s.h, sc.at(1), s.h+rowH)
+		if row.high > 0 {
+			s.whisker("whisker", point{sc.clamp(row.lead(row.low)), y}, point{sc.clamp(row.lead(row.high)), y}, point{0, 3})
+		}
+		if row.ratio > 0 {
+			s.dot("rep", sc.at(row.lead(row.ratio)), y, 5, "")
+		}
+		s.text("value", "start", sc.to+12, y+4, row.words)
+		s.h += rowH
+		s.paragraph("none", row.caveat)
+	}
+	s.paragraph("axis", a.caption)
+	return s
 }
 
 // ratioScale returns a logarithmic scale that is symmetric about 1, and the ratio that gets a label.

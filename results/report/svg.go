@@ -152,27 +152,10 @@ func (s *svg) close() template.HTML {
 // imageWidth is that of every image.
 const imageWidth = 860.0
 
-// writeImage ends the chart as a file of its own. It carries its style, and a background: the page that shows it may be
-// dark while the reader's system is light.
+// writeImage ends the chart as a file of its own.
 func (s *svg) writeImage(out io.Writer) error {
-	const margin = 12
-	const frame = `<svg xmlns="http://www.w3.org/2000/svg" width="%s" height="%s" viewBox="-%d -%[3]d %[1]s %s" %[4]s>` +
-		`<style>%s.chart { background: var(--card); }</style>%s</svg>` + "\n"
-	_, err := fmt.Fprintf(out, frame, num(s.w+2*margin), num(s.h+2*margin), margin, s.attrs, chartStyle(), &s.b)
+	_, err := io.WriteString(out, page.Standalone(s.close(), ""))
 	return err
-}
-
-// chartStyle returns the part of the page's style that charts need: the colours, and the rules for .chart.
-func chartStyle() string {
-	colours, rest, _ := strings.Cut(page.Style, "* {")
-	var b strings.Builder
-	b.WriteString(colours)
-	for line := range strings.Lines(rest) {
-		if strings.HasPrefix(line, ".chart") {
-			b.WriteString(line)
-		}
-	}
-	return b.String()
 }
 
 // title returns the element for a tooltip, or nothing for an empty text.

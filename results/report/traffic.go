@@ -41,7 +41,7 @@ func (r *Renderer) trafficBlock(f page.Form, detailed bool) *page.Block {
 		}
 		switch {
 		case f == page.ForHTML:
-			courses = append(courses, page.Titled(v.Name, courseChart(rep.Part(s.Part), rows)))
+			courses = append(courses, (&page.Block{Title: v.Name, NamesCharts: true}).Add(courseChart(rep.Part(s.Part), rows)))
 		case len(r.cells) == 1:
 			courses = append(courses, courseTable(rows))
 		case detailed:

@@ -76,13 +76,12 @@ type interval struct {
 // recorder keeps the measurements of one worker. Percentiles cover the messages of the measured
 // phase: by due time in an open loop, by the time of the ack in a closed one.
 type recorder struct {
-	open bool
-	win  *window
-	// coarse keeps two digits of each interval, in an eighth of the memory. Whole histograms keep all theirs.
-	coarse bool
+	open        bool
+	win         *window
+	newInterval func() *hdrhistogram.Histogram
 
 	cur        interval
-	svc, que   *hdrhistogram.Histogram // service and queueing times of the current interval
+	svc        *hdrhistogram.Histogram // service times of the current interval, for its p99
 	resp       *hdrhistogram.Histogram // response times of the whole measured phase
 	wsvc, wque *hdrhistogram.Histogram // service and queueing times of the whole measured phase
 	pacing     *hdrhistogram.Histogram // how late the worker noticed that a message was due
@@ -103,17 +102,17 @@ type recorder struct {
 func newRecorder(open bool, win *window, base int64) *recorder {
 	h := results.NewHistogram
 	r := &recorder{
-		open:     open,
-		win:      win,
-		svc:      h(),
-		resp:     h(),
-		wsvc:     h(),
-		failed:   h(),
-		spectrum: sendtime.NewSpectrum(),
-		worst:    make(worstHeap, 0, worstKept),
+		open:        open,
+		win:         win,
+		newInterval: h,
+		svc:         coarseHistogram(),
+		resp:        h(),
+		wsvc:        h(),
+		failed:      h(),
+		spectrum:    sendtime.NewSpectrum(),
+		worst:       make(worstHeap, 0, worstKept),
 	}
 	if open {
-		r.que = h()
 		r.wque = h()
 		r.pacing = h()
 	}
@@ -124,6 +123,16 @@ func newRecorder(open bool, win *window, base int64) *recorder {
 		resp:  h(),
 	}
 	return r
+}
+
+func coarseHistogram() *hdrhistogram.Histogram {
+	return hdrhistogram.New(results.HistLowest, results.HistHighest, results.HistDigits-1)
+}
+
+// coarsen keeps two digits of each interval, in an eighth of the memory. Whole histograms keep all theirs.
+func (r *recorder) coarsen() {
+	r.newInterval = coarseHistogram
+	r.cur.resp = coarseHistogram()
 }
 
 // boundary returns the first end of an interval after now. Steps are counted from the start of
@@ -159,39 +168,23 @@ func (r *recorder) tick(now int64) {
 	}
 }
 
-// rotate closes the current interval and starts the next one.
+// rotate closes the current interval and starts the next one. It merges nothing: that would hold up the load for a millisecond.
 func (r *recorder) rotate() {
 	c := r.cur
 	c.svcP99 = r.svc.ValueAtPercentile(99)
 	if c.kept > 0 {
 		r.p99.Store(c.resp.ValueAtPercentile(99))
 	}
-	if c.start >= r.win.t0.Load() {
-		r.resp.Merge(c.resp)
-		r.wsvc.Merge(r.svc)
-		if r.open {
-			r.wque.Merge(r.que)
-		}
-	}
 	r.svc.Reset()
-	if r.open {
-		r.que.Reset()
-	}
 
 	next := interval{start: c.end, end: r.win.boundary(c.end)}
-	switch {
-	case c.kept == 0 || len(r.done) >= maxSamples:
+	if c.kept == 0 || len(r.done) >= maxSamples {
 		// The closed interval keeps no histogram, so the next one can reuse it.
 		next.resp = c.resp
 		c.resp = nil
 		next.resp.Reset()
-	case r.coarse:
-		next.resp = c.resp
-		c.resp = hdrhistogram.New(results.HistLowest, results.HistHighest, results.HistDigits-1)
-		c.resp.Merge(next.resp)
-		next.resp.Reset()
-	default:
-		next.resp = results.NewHistogram()
+	} else {
+		next.resp = r.newInterval()
 	}
 	r.done = append(r.done, c)
 	r.cur = next
@@ -241,7 +234,7 @@ func (r *recorder) add(o *Op, worker int) {
 		// The message is from the tail of a closed loop, or was due in warm-up and completed late.
 		return
 	}
-	r.put(r.svc, o.acked-o.sent)
+	r.putBoth(r.svc, r.wsvc, o.acked-o.sent)
 	r.sample(o, o.acked, measured, worker)
 }
 
@@ -264,7 +257,7 @@ func (r *recorder) censor(due, sent, now int64, seq int64, worker int) {
 	if sent == 0 {
 		o.sent = now // it has only queued, and has no service time
 	} else {
-		r.put(r.svc, now-sent)
+		r.putBoth(r.svc, r.wsvc, now-sent)
 	}
 	r.sample(&o, now, true, worker)
 }
@@ -273,9 +266,9 @@ func (r *recorder) censor(due, sent, now int64, seq int64, worker int) {
 func (r *recorder) sample(o *Op, now int64, measured bool, worker int) {
 	resp := now - o.due
 	r.cur.kept++
-	r.put(r.cur.resp, resp)
-	if r.open {
-		r.put(r.que, o.sent-o.due)
+	r.putBoth(r.cur.resp, r.resp, resp)
+	if r.open && r.warm() {
+		r.put(r.wque, o.sent-o.due)
 	}
 	if !measured {
 		return
@@ -305,6 +298,17 @@ func (r *recorder) sample(o *Op, now int64, measured bool, worker int) {
 			timed:  o.timed,
 			late:   now >= r.win.t1.Load(),
 		})
+	}
+}
+
+// warm reports whether the current interval is past the warm-up.
+func (r *recorder) warm() bool { return r.cur.start >= r.win.t0.Load() }
+
+// putBoth records a value for the current interval, and after the warm-up also for the whole phase.
+func (r *recorder) putBoth(current, whole *hdrhistogram.Histogram, v int64) {
+	r.put(current, v)
+	if r.warm() && v <= results.HistHighest {
+		_ = whole.RecordValue(max(0, v)) // it is in range
 	}
 }
 

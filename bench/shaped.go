@@ -122,7 +122,7 @@ func (p *partRun) followShape() {
 		w.offer = &offer{win: p.win, perNs: p.rate / 1e9 / float64(w.workers)}
 		if p.wl.outline().Recorded() {
 			w.maxBytes = 0 // checkFit has found room for every message
-			w.rec.coarse = true
+			w.rec.coarsen()
 		}
 	}
 }

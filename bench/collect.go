@@ -465,7 +465,7 @@ func (p *partRun) deviceShares(res *results.Resources, first, last *snapshot) {
 func (p *partRun) generatorCPU(span float64) *float64 {
 	var ns float64
 	for _, w := range p.workers {
-		if w.ownThread() {
+		if w.sleeps() {
 			if w.cpuNs == 0 {
 				return nil
 			}

@@ -171,6 +171,7 @@ func (f *faultRun) underLoad(ctx context.Context, session Session, stopSampling 
 		}
 	}
 	f.win.t1.Store(end)
+	f.win.signal()
 	load.Cancel()
 	return errors.Join(err, f.outage(ctx, processes))
 }

@@ -561,11 +561,10 @@ func (p *partRun) sample(ctx context.Context, session Session) error {
 	lastAt := p.clock.now()
 
 	for {
-		// The window may be shortened at any time, so sleep in short steps and recompute the boundary.
 		next := p.win.boundary(seen)
 		untilNext := time.Duration(next - p.clock.now())
-		wait := max(100*time.Microsecond, min(untilNext, sampleCheck))
-		ended := pause(ctx, wait) != nil
+		run.Sleep(ctx, max(100*time.Microsecond, min(untilNext, progressEvery)), p.win.moved)
+		ended := ctx.Err() != nil
 		p.onTurn <- struct{}{} // do not poll a stopped clock
 		<-p.onTurn
 		// The part may end right after its last boundary, which still needs a snapshot.

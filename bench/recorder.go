@@ -20,11 +20,12 @@ const (
 // window is the measured phase, [t0, t1) on the part's clock. Its end is never postponed, but it is
 // pulled in when the part has written all the bytes that it may.
 type window struct {
-	t0   atomic.Int64
-	t1   atomic.Int64
-	dur  int64
-	step int64                  // the length of an interval
-	cut  atomic.Pointer[string] // why the end was pulled in
+	t0    atomic.Int64
+	t1    atomic.Int64
+	dur   int64
+	step  int64                  // the length of an interval
+	cut   atomic.Pointer[string] // why the end was pulled in
+	moved chan struct{}          // wakes the sampler after a change of t0 or t1
 
 	uneven bool // the rate varies
 	// closed is the end of a phase whose load goes on until a fault; otherwise neverEnds. t1 follows after the fault.
@@ -34,7 +35,7 @@ type window struct {
 }
 
 func newWindow(t0, dur int64) *window {
-	w := &window{dur: dur, step: second}
+	w := &window{dur: dur, step: second, moved: make(chan struct{}, 1)}
 	w.t0.Store(t0)
 	w.t1.Store(t0 + dur)
 	w.closed.Store(neverEnds)
@@ -46,6 +47,7 @@ func (w *window) endWarmup(now int64) {
 	old := w.t0.Load()
 	if now < old && w.t0.CompareAndSwap(old, now) {
 		w.t1.CompareAndSwap(old+w.dur, now+w.dur)
+		w.signal()
 	}
 }
 
@@ -58,8 +60,16 @@ func (w *window) stop(now int64, why string) {
 		}
 		if w.t1.CompareAndSwap(old, now) {
 			w.cut.CompareAndSwap(nil, &why)
+			w.signal()
 			return
 		}
+	}
+}
+
+func (w *window) signal() {
+	select {
+	case w.moved <- struct{}{}:
+	default:
 	}
 }
 

@@ -292,7 +292,7 @@ func (w *worker) flush(began int64) {
 	made := w.clock.now()
 	w.makeNs += made - began
 	w.inFlight += len(w.vector)
-	if w.ownThread() && w.sends%sampledSends == 0 {
+	if w.sleeps() && w.sends%sampledSends == 0 {
 		cpu := threadCPU()
 		w.sender.Send(w.vector)
 		w.sendCPU += sampledSends * (threadCPU() - cpu)
@@ -468,8 +468,8 @@ func (w *worker) hold(d time.Duration) {
 	}
 }
 
-// ownThread reports whether the worker sleeps between due times. It then locks its thread, so that sleeps are exact.
-func (w *worker) ownThread() bool { return w.paced && w.in.poll == nil }
+// sleeps reports whether the worker sleeps between due times, while other goroutines read the responses.
+func (w *worker) sleeps() bool { return w.paced && w.in.poll == nil }
 
 // awaitDue returns when an open loop may have more to do: at the next due time, or with a slot for a message that waits.
 func (w *worker) awaitDue(end int64) {
@@ -494,10 +494,9 @@ func (w *worker) awaitDue(end int64) {
 // runOpen sends messages as they fall due, regardless of completions, until the window ends. Then it waits for those
 // that are due and not acknowledged.
 func (w *worker) runOpen(ctx context.Context) error {
-	if w.ownThread() {
-		runtime.LockOSThread() // never unlocked: the thread ends with its timer slack
-		host.ExactTimers()
-	}
+	// A worker that moves between threads also moves between cores, and displaces the broker.
+	runtime.LockOSThread() // never unlocked: the thread ends with its timer slack
+	host.ExactTimers()
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 

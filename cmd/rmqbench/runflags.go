@@ -57,7 +57,8 @@ func newRunCmd(stdout, stderr io.Writer) *cobra.Command {
 		Long: `Benchmark throughput and latency across flush modes, replication modes and topic counts.
 
 A flag with a plural value takes a list. Each combination is a cell, with its throughput at full speed and its latency ` +
-			`at half of it. Cells take short turns until each is better, worse or tied, or --budget is spent. Every message is read back.`,
+			`at a load that all share. Cells take short turns until each is better, worse or tied, or --budget is spent. ` +
+			`Every message is read back.`,
 		Example: `  rmqbench --flush=sync --repl=raft
   rmqbench --flush=async,sync --repl=none,async,sync,raft
   rmqbench --broker=old/mqbroker,bin/mqbroker

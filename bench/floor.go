@@ -20,7 +20,9 @@ func (p *Plan) floorTask(j *job) (_ Task, ok bool) {
 	w.Duration = min(w.Duration, longestPoint)
 	w.Warmup = min(w.Warmup, w.Duration/4)
 	w.Settle = min(w.Settle, settleCheck)
-	w.Kill, w.EveryTopic, w.everyQueue = false, false, false
+	w.Kill = false
+	w.EveryTopic = false
+	w.everyQueue = false
 	if t.Part == results.PartClosed {
 		w.Duration /= 2 // a rate needs fewer messages than a p99
 	}

@@ -123,7 +123,10 @@ func TestEqualLoad(t *testing.T) {
 func TestCurvesAndFloors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, p := keeping(t, 2, 5)
-		p.Budget, p.Turns, p.Curves, p.Floors = 0, true, true, true
+		p.Budget = 0
+		p.Turns = true
+		p.Curves = true
+		p.Floors = true
 		p.Drivers[factor.NullServer] = &fakeTarget{send: func(ops []*Op) { after(time.Millisecond, ops) }}
 		run, _ := decide(t, p)
 		for i, want := range [][]float64{{67, 450, 700, 900}, {67, 280, 360}} {
@@ -146,7 +149,8 @@ func TestCurvesAndFloors(t *testing.T) {
 
 		// Without turns a curve has a target of its own, whose loss has no result to show in.
 		m, p = keeping(t, 2, 5)
-		p.Budget, p.Curves = 0, true
+		p.Budget = 0
+		p.Curves = true
 		m.damage = func(k *memoryLog) { k.bodies = k.bodies[min(1, len(k.loads)):] }
 		_, err := Run(t.Context(), p)
 		require.ErrorContains(t, err, "1 lost")

@@ -73,7 +73,8 @@ func (t Task) Run(ctx context.Context, d Driver, dir string, h Hooks) (*Outcome,
 	}
 	if p.sleep == nil {
 		// Short steps would take CPU from servers, and from the bulk job beside a modest producer.
-		p.sleep, p.doze = host.Nanosleep, host.Nanosleep
+		p.sleep = host.Nanosleep
+		p.doze = host.Nanosleep
 		if !t.Workload.Cell.Networked() {
 			p.sleep = nanosleep
 		}

@@ -169,7 +169,8 @@ func (p *partRun) warmQueues(ctx context.Context, session Session) error {
 
 // touch sends one message with a body of pay to the first queues of each topic, as one of so many workers.
 func (w *worker) touch(ctx context.Context, pay *Payload, topics, queues, workers int) error {
-	from, to := w.id*topics*queues/workers, (w.id+1)*topics*queues/workers
+	from := w.id * topics * queues / workers
+	to := (w.id + 1) * topics * queues / workers
 	source := w.source
 	sized := w.sized
 	usual := w.payload

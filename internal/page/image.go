@@ -43,7 +43,8 @@ func Standalone(picture template.HTML, heading string) string {
 	m := svgRoot.FindStringSubmatch(string(picture))
 	w, _ := strconv.ParseFloat(m[1], 64) // the pattern has only numbers there
 	h, _ := strconv.ParseFloat(m[2], 64)
-	attrs, body := m[3], m[5]
+	attrs := m[3]
+	body := m[5]
 	top := float64(imageMargin)
 	if heading != "" {
 		top += imageHeading

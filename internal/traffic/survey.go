@@ -151,7 +151,8 @@ func (e *evidence) read(text []byte, column int) (readings [locales]number, form
 		if !ok {
 			readings[l.other()] = n
 		}
-		form, ok = f, true
+		form = f
+		ok = true
 	}
 	return readings, form, ok
 }

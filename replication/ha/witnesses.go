@@ -36,7 +36,8 @@ func (p *pair) pollOnce(ctx context.Context) {
 		defer cancel()
 		all = w.Poll(soon)
 	}
-	master, count := p.runningMaster(), len(p.witnesses())
+	master := p.runningMaster()
+	count := len(p.witnesses())
 	p.polled.Store(&all)
 	if p.view.Load().Phase == failover.Waiting && (master != p.runningMaster() || count != len(all)) {
 		p.s.changed() // the reason for the wait is another one

@@ -38,9 +38,11 @@ func (r *Renderer) modePanels() (panels []curvePanel) {
 		within, apart = apart, nil
 	}
 	// A mode looks the same in all panels. Where both factors vary, its colour is the replication and its dash the flush.
-	byColour, byDash := settingOf(within), settingOf(nil)
+	byColour := settingOf(within)
+	byDash := settingOf(nil)
 	if slices.Contains(within, "flush") && slices.Contains(within, "repl") {
-		byColour, byDash = levelOf("repl"), levelOf("flush")
+		byColour = levelOf("repl")
+		byDash = levelOf("flush")
 	}
 	for title, curves := range groupBy(r.loadCurves(), func(c *loadCurve) string { return settingOf(apart)(c.cells[0]) }) {
 		for _, c := range curves {
@@ -178,7 +180,8 @@ func (r *Renderer) curveCharts() (charts []page.Part) {
 	if r.comparesSystems() {
 		panels = r.systemPanels(r.systems())
 	}
-	medians, tails := r.curvePlots(panels, p50Latency), r.curvePlots(panels, p99Latency)
+	medians := r.curvePlots(panels, p50Latency)
+	tails := r.curvePlots(panels, p99Latency)
 	for i := range min(len(medians), len(tails)) {
 		for _, p := range []*plot{medians[i], tails[i]} {
 			title := joined(": ", p.y.title+" over load", p.title)

@@ -158,7 +158,8 @@ func (g *grid) shadeCell(w *page.Web, v *cellView) {
 		return
 	}
 	class := fmt.Sprint("heat", g.heatOf(v))
-	main, rest := v.rateText(), []string{v.median(), v.tail(), g.load(v)}
+	main := v.rateText()
+	rest := []string{v.median(), v.tail(), g.load(v)}
 	if v.Closed == nil {
 		main, rest = v.tail(), []string{v.median(), main}
 	}

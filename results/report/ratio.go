@@ -43,7 +43,8 @@ func (j judged) shown(m results.Metric) judged {
 	if j.rounds == 0 || j.rounds >= verdict.FirstLook {
 		return j
 	}
-	j.low, j.high = 0, 0
+	j.low = 0
+	j.high = 0
 	differs := j.outcome == verdict.Better || j.outcome == verdict.Worse
 	if m.Name != results.MetricLost || j.means == "" || !differs {
 		j.outcome = ""
@@ -234,7 +235,8 @@ func (a ratioAxis) image(rows []ratioRow) *svg {
 		wordsW = max(wordsW, 1.45*textWidth(row.words)+16)
 	}
 	sc, step := ratioScale(rows)
-	sc.from, sc.to = namesW, namesW+trackW
+	sc.from = namesW
+	sc.to = namesW + trackW
 
 	s := newChart(namesW+trackW+wordsW, "Ratios")
 	s.text("tick", "middle", sc.at(1/step), 12, fmt.Sprintf("%g× %s", step, a.left))

@@ -258,7 +258,8 @@ func (r *Renderer) checkRows() (rows []ratioRow) {
 		spread := usText(c.LowUS) + " to " + usText(c.HighUS)
 		// The word stays with few rounds too: the user has asked for it, and it is the exit code.
 		if c.Rounds < verdict.FirstLook {
-			row.low, row.high = 0, 0
+			row.low = 0
+			row.high = 0
 			spread = count(c.Rounds, "round")
 		}
 		if c.LatencyUS > 0 {

@@ -39,7 +39,8 @@ func (d *deadRetries) add(pos int64) {
 func (d *deadRetries) forget() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.newer, d.older = nil, nil
+	d.newer = nil
+	d.older = nil
 }
 
 // GiveUp makes dead letters of the retries that the read has found, so that the next read passes them. It waits for the log.

@@ -97,7 +97,7 @@ func (l *link) Received(b []byte) (used int, _ error) {
 		if size == 0 || used+size > len(b) {
 			return used, err
 		}
-		if err := protocol.ParseCommand(b[used+4:used+size], resp); err != nil {
+		if err := parseResponse(b[used+4:used+size], resp); err != nil {
 			return used, err
 		}
 		used += size

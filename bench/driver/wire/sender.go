@@ -54,6 +54,11 @@ var (
 	templateTopic = []byte("TBW102")
 )
 
+// sendHeader returns the fields that all requests of a sender share.
+func sendHeader(batch bool) protocol.SendHeader {
+	return protocol.SendHeader{ProducerGroup: producerGroup, DefaultTopic: templateTopic, DefaultTopicQueueNums: 4, Batch: batch}
+}
+
 // routeTimeout is the time that a new sender gets for the route of each topic.
 const routeTimeout = 2 * time.Millisecond
 
@@ -123,12 +128,7 @@ func (s *session) newSender(ctx context.Context, ops []*bench.Op, how shape) (*s
 		route:   s.lead.route.Load(),
 		batch:   int64(how.batch),
 		turn:    rotation{masters: len(s.cluster.brokers)},
-		head: protocol.SendHeader{
-			ProducerGroup:         producerGroup,
-			DefaultTopic:          templateTopic,
-			DefaultTopicQueueNums: 4,
-			Batch:                 how.batch > 1,
-		},
+		head:    sendHeader(how.batch > 1),
 	}
 	s.encoders = append(s.encoders, n)
 	if s.driver.Credentials.AccessKey != "" {
@@ -195,12 +195,8 @@ func (n *sender) endRequest(body []byte) {
 	if sl.opaque += int32(len(n.slots)); sl.opaque >= timingOpaque {
 		sl.opaque %= int32(len(n.slots))
 	}
-	code := protocol.RequestSendMessageV2
-	if n.head.Batch {
-		code = protocol.RequestSendBatchMessage
-	}
 	from := len(l.Out)
-	l.Out = append(protocol.AppendSendRequest(l.Out, code, sl.opaque, 0, n.s.serialize, &n.head, len(body)), body...)
+	l.Out = append(appendSend(l.Out, sl.opaque, n.s.serialize, &n.head, len(body)), body...)
 	if err := l.seal(from); err != nil {
 		n.finish(sl, nil, err)
 		return

@@ -221,3 +221,21 @@ func TestResumeAudits(t *testing.T) {
 		}
 	}
 }
+
+// Proves that a cell whose queues alone exceed an equal part of the disk still takes turns, and that all fit together.
+func TestLargeCellSharesDisk(t *testing.T) {
+	var loads []*Workload
+	for range 6 {
+		loads = append(loads, &Workload{Cell: testCell(), SegmentBytes: 64 << 20})
+	}
+	loads[0].Cell.Repl = "raft"
+	loads[0].Cell.Topics = 10_000
+	loads[0].Cell.Queues = 8
+	require.False(t, shareRoom(2<<30, loads, loads))
+	require.True(t, shareRoom(4<<30, loads, loads))
+	var need int64
+	for _, w := range loads {
+		need += w.NeedBytes()
+	}
+	require.InEpsilon(t, 4<<30, need, 0.001)
+}

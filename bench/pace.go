@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -259,26 +260,44 @@ func (r *matrixRun) checkTurns(jobs []*job) (why string) {
 	return why
 }
 
-// shareDisk divides the free space among jobs. It changes nothing and returns false if that leaves too little for one.
+// shareDisk divides the free space among the nodes of jobs. It changes nothing and returns false if that leaves too little.
 func (r *matrixRun) shareDisk(jobs []*job) bool {
-	shares := map[*job]int64{}
+	room := math.Inf(1)
+	var sharing, fresh []*Workload
 	for _, j := range jobs {
-		w := j.task.Workload
+		w := &j.task.Workload
 		have, frac := freeSpace(r.p.dirOf(w.Cell))
 		if frac == nil || !w.Cell.Stores() {
 			continue
 		}
-		// NeedBytes then has only segments and queues.
-		w.MaxBytes = 1
-		w.Cell.Rate = ""
-		room := sharedRoom(have, *frac)/float64(len(jobs)) - float64(w.NeedBytes())
-		if shares[j] = int64(room/1.125) / int64(w.Nodes()); shares[j] < leastShare {
-			return false
+		room = min(room, sharedRoom(have, *frac))
+		sharing = append(sharing, w)
+		if r.lives[j.rep.Cell.ID()] == nil {
+			fresh = append(fresh, w)
 		}
 	}
-	for j, share := range shares {
-		if w := &j.task.Workload; w.MaxBytes == 0 || share < w.MaxBytes {
-			w.MaxBytes = share
+	return shareRoom(room, sharing, fresh)
+}
+
+// shareRoom is shareDisk for so many bytes. The fresh loads have yet to create their segments and queues.
+func shareRoom(room float64, loads, fresh []*Workload) bool {
+	for _, w := range fresh {
+		empty := *w
+		empty.MaxBytes = 1
+		empty.Cell.Rate = ""
+		room -= float64(empty.NeedBytes())
+	}
+	nodes := 0
+	for _, w := range loads {
+		nodes += w.Nodes()
+	}
+	share := room / 1.125 / float64(max(1, nodes))
+	if share < leastShare {
+		return false
+	}
+	for _, w := range loads {
+		if w.MaxBytes == 0 || int64(share) < w.MaxBytes {
+			w.MaxBytes = int64(share)
 		}
 	}
 	return true

@@ -47,8 +47,12 @@ func until(t *testing.T, what string, f func() bool) {
 func (p *peer) evict() {
 	p.tb.Helper()
 	end := p.b.node.Store.Max()
+	polls := 0
 	require.Eventually(p.tb, func() bool {
-		p.send("Padding", 0, strings.Repeat(".", 8000))
+		// On a busy machine, padding at full speed would outrun the upload.
+		if polls++; polls <= 200 || polls%50 == 0 {
+			p.send("Padding", 0, strings.Repeat(".", 8000))
+		}
 		return p.b.node.Store.Min() >= end
 	}, eventually, 2*time.Millisecond, "the messages leave the disk")
 	require.NoError(p.tb, p.b.node.Store.RemoveExpiredQueues())

@@ -453,6 +453,10 @@ func (s *session) Close() error {
 		s.kill()
 	case !s.cell.Kills() && s.target != "":
 		errs = append(errs, s.removeTopics())
+	case s.cluster.own != nil:
+		for _, set := range s.cluster.sets() {
+			s.killLarge(set) // after an interrupt no audit has done so
+		}
 	}
 
 	errs = append(errs, s.client.Close())

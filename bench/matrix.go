@@ -285,6 +285,9 @@ func drawnOrder(n, blocks int, rng *rand.Rand) [][]int {
 // partOverhead estimates the time that a part takes beside its load.
 const partOverhead = 3 * time.Second
 
+// queueOverhead estimates the time in which a node creates a queue, and an audit reads it.
+const queueOverhead = 150 * time.Microsecond
+
 // workload returns the load of one cell.
 func (p *Plan) workload(c results.Cell) Workload {
 	w := p.Base
@@ -320,6 +323,9 @@ func (p *Plan) estimate() time.Duration {
 	var d time.Duration
 	for _, c := range p.Cells {
 		d += p.estimateRep(c) * time.Duration(p.blocks(c))
+		if p.workload(c).everyQueue {
+			d += queueOverhead * time.Duration(c.Topics*c.Queues*c.Mode().Nodes)
+		}
 	}
 	return d
 }

@@ -14,6 +14,7 @@ import (
 	"rmq/cmd/rmqbench/internal/hosts"
 	"rmq/internal/factor"
 	"rmq/internal/shape"
+	"rmq/internal/verdict"
 	"rmq/results"
 	"rmq/results/report"
 )
@@ -128,6 +129,9 @@ func (f *runFlags) preview(plan bench.Plan, stdout, stderr io.Writer) error {
 	}
 	for _, a := range p.Absent {
 		fmt.Fprintln(stdout, "   -  left out:", a.Why)
+	}
+	if p.Budget > 0 && p.Reps == verdict.FirstLook-1 {
+		p.Reps++ // the default rounds go on to the first verdict
 	}
 	took, bytes := p.Cost()
 	if p.Probe != nil {

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -225,8 +226,8 @@ func (r *matrixRun) measure(ctx context.Context, sides []*side, open bool, tools
 	return err
 }
 
-// groups divides the cells of a block by their questions and rates, into groups of about equal size. They follow the
-// random order of the block, so that no side always has the same neighbours.
+// groups divides the cells of a block by their questions and rates, into groups with about equally many waiting nodes.
+// They follow the random order of the block, so that no side always has the same neighbours.
 func (p *Plan) groups(order []int) (groups [][]int) {
 	if !p.inTurns() {
 		return slices.Collect(slices.Chunk(slices.Clone(order), 1))
@@ -236,6 +237,7 @@ func (p *Plan) groups(order []int) (groups [][]int) {
 		sides = maxRivals
 	}
 	earlier := func(i, j int) int { return slices.Index(order, i) - slices.Index(order, j) }
+	size := func(i int) int { return p.Cells[i].Masters() * p.Cells[i].Mode().Nodes }
 	for _, question := range results.Questions(p.Cells) {
 		byRate := map[string][]int{}
 		for _, i := range question {
@@ -244,13 +246,19 @@ func (p *Plan) groups(order []int) (groups [][]int) {
 			}
 		}
 		for _, cells := range byRate {
-			slices.SortFunc(cells, earlier)
+			slices.SortFunc(cells, func(i, j int) int { return cmp.Or(size(j)-size(i), earlier(i, j)) })
 			nodes := 0
 			for _, i := range cells {
-				nodes += p.Cells[i].Masters() * p.Cells[i].Mode().Nodes
+				nodes += size(i)
 			}
 			n := max((len(cells)+sides-1)/sides, min((nodes+maxNodes-1)/maxNodes, (len(cells)+1)/2))
-			groups = slices.AppendSeq(groups, slices.Chunk(cells, (len(cells)+n-1)/n))
+			dealt := make([][]int, n)
+			for k, i := range cells {
+				dealt[k%n] = append(dealt[k%n], i)
+			}
+			for _, group := range dealt {
+				groups = append(groups, slices.SortedFunc(slices.Values(group), earlier))
+			}
 		}
 	}
 	slices.SortFunc(groups, func(a, b []int) int { return earlier(a[0], b[0]) })

@@ -305,10 +305,10 @@ func TestRivalsHaveLatencyOnce(t *testing.T) {
 func TestGroupsFollowTheOrder(t *testing.T) {
 	p := (&machine{}).question(t, 9, "max")
 	order := []int{4, 0, 3, 8, 7, 2, 1, 5, 6}
-	require.Equal(t, [][]int{order[:5], order[5:]}, p.groups(order))
+	require.Equal(t, [][]int{{4, 3, 7, 1, 6}, {0, 8, 2, 5}}, p.groups(order))
 	require.Len(t, p.groups(order[:8]), 1)
 	for i := range p.Cells {
 		p.Cells[i].Repl = "raft"
 	}
-	require.Equal(t, [][]int{order[:3], order[3:6]}, p.groups(order[:6]))
+	require.Equal(t, [][]int{{4, 3, 7}, {0, 8, 2}}, p.groups(order[:6]))
 }

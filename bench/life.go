@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	// costlyQueues is the number of queues above which a target stays for the next round.
+	// costlyQueues is the number of queues above which a node stays for the next round.
+	// Replicas need so many each, since they take CPU from the others while they wait.
 	costlyQueues = 4096
 	// keptMemory is the bytes that must be available for that.
 	keptMemory = 2 << 30
@@ -141,7 +142,7 @@ func (r *matrixRun) endCheapLives(ctx context.Context) error {
 	memory := MemoryAvailable()
 	return r.endLives(ctx, func(l *life) bool {
 		w := &l.side.w
-		costly := w.Cell.Topics*w.Cell.Queues > costlyQueues && r.p.inTurns() && !r.p.measuresAlone()
+		costly := w.Cell.Topics*w.Cell.Queues > costlyQueues*w.Cell.Mode().Nodes && r.p.inTurns() && !r.p.measuresAlone()
 		if !costly || !l.takesMore() || memory != nil && *memory < keptMemory {
 			return true
 		}

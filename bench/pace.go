@@ -25,6 +25,8 @@ const (
 	// leakedCores is the CPU use of a waiting side from which on turns are falsified: its background work slows its
 	// partners down as much as itself.
 	leakedCores = 0.2
+	// heartbeatCores comes on top for a raft group of rmq, which takes it without any work.
+	heartbeatCores = 0.1
 	// maxFalsified is the number of rounds in a row with falsified turns after which a cell is always measured alone.
 	maxFalsified = 2
 	// leastShare is the least log, in bytes, with which a side shares a disk.
@@ -241,7 +243,11 @@ func (r *matrixRun) learn(jobs []*job) (why string) {
 func (r *matrixRun) checkTurns(jobs []*job) (why string) {
 	for _, j := range jobs {
 		result := j.out.Result
-		if cores := result.Resources.WaitingCores; cores > leakedCores {
+		allowed := leakedCores
+		if c := j.rep.Cell; factor.IsRMQ(c.Driver) && c.Mode().Nodes > 2 {
+			allowed += heartbeatCores
+		}
+		if cores := result.Resources.WaitingCores; cores > allowed {
 			why = fmt.Sprintf("a side took %.2f cores while it waited", cores)
 		}
 		if j.task.Workload.MaxBytes != j.w.MaxBytes && result.MeasuredS < 0.99*result.AskedS {

@@ -8,6 +8,8 @@ import (
 const (
 	// largeShare is the part of the cores or of the disk from which on other work changes what a figure means.
 	largeShare = 0.25
+	// waitingShare of all cores is what three idle raft groups take on two.
+	waitingShare = 0.1
 	// swappedPages is more than the few pages that an idle process touches.
 	swappedPages = 256
 )
@@ -25,6 +27,11 @@ var distortions = []distortion{
 		text:  "Other work took over a quarter of the CPU or disk, so figures are worse",
 		gates: []string{nameForeignCPU, nameStealTime, nameForeignIO},
 		large: func(_ *Result, g Gate) bool { return g.Amount > largeShare && g.Note != ofWritten },
+	},
+	{
+		text:  "Waiting settings or other work lower all figures; --reps=4 runs each alone",
+		gates: []string{nameForeignCPU},
+		large: func(r *Result, g Gate) bool { return r.TurnS > 0 && g.Amount > waitingShare },
 	},
 	{
 		text:  "The machine was swapping, so figures are worse",

@@ -16,6 +16,10 @@ func TestDistortions(t *testing.T) {
 		"Other work": func(r *results.Result, size float64) { r.Resources.ForeignCPUS = new(size * r.MeasuredS) },
 		"swapping":   func(r *results.Result, size float64) { r.Resources.SwapInOut = new(int64(size * 1000)) },
 		"Late sends": func(r *results.Result, size float64) { r.Pacing.P99 = size * r.Latency.Response.P99 },
+		"Waiting settings": func(r *results.Result, size float64) {
+			r.TurnS = 0.1
+			r.Resources.ForeignCPUS = new(size * r.MeasuredS / 2)
+		},
 	} {
 		warnings := func(size float64, rounds int) string {
 			o := resultstest.Options{Cells: resultstest.Matrix([]string{"sync"}, []int{1}, []int{64}), DurS: 1, Edit: func(r *results.Rep) {

@@ -65,12 +65,22 @@ func trouble(v *cellView, format string, a ...any) sentence {
 	return sentence{Text: fmt.Sprintf(format, a...), Trouble: true, Link: v.Anchor()}
 }
 
+// unaudited reports whether a run has ended between a load of the cell and its audit.
+func unaudited(c *results.CellRuns) bool {
+	return c.Cell.Stores() && c.Cell.Fault() == "" && slices.ContainsFunc(c.Reps, func(rep *results.Rep) bool {
+		return rep.Closed != nil && rep.Closed.Verify == nil || rep.Open != nil && rep.Open.Verify == nil
+	})
+}
+
 // troubles names the figures that are missing or must not be used.
 func (r *Renderer) troubles() []sentence {
 	var ss []sentence
 	m := r.run.Manifest
 	if !m.Complete {
 		ss = append(ss, trouble(nil, "The run is incomplete (%s): what is here was measured.", orUnknown(m.Reason)))
+		if slices.ContainsFunc(r.run.Cells, unaudited) {
+			ss = append(ss, trouble(nil, "Some rounds were not read back; --resume repeats them."))
+		}
 	}
 	ss = append(ss, r.footnotes()...)
 	ss = append(ss, r.notSustained()...)

@@ -16,7 +16,7 @@ const phaseCurve = "curve"
 const (
 	// curveRounds is the number of rounds with a curve in a run with turns: a median of three survives one stall.
 	curveRounds = 3
-	// A point has this share of the time of a part, and no more than longestPoint.
+	// A point has this share of the time of a part, and no more than longestPoint; in short rounds that share of it.
 	pointShare   = 3
 	longestPoint = time.Second
 	// takenShare of its load must be acknowledged in that time.
@@ -116,6 +116,9 @@ func (p *Plan) drawsCurve(c results.Cell, block int) bool {
 func (w *Workload) briefly() Workload {
 	brief := *w
 	brief.Duration = min(w.Duration/pointShare, longestPoint)
+	if w.Duration <= LongestInTurns {
+		brief.Duration = min(brief.Duration, longestPoint/pointShare)
+	}
 	brief.Warmup = min(w.Warmup, brief.Duration/4)
 	return brief
 }
@@ -141,7 +144,7 @@ func (r *matrixRun) measureCurve(ctx context.Context, s *side) (err error) {
 			return err
 		}
 		if t.life.sent() > 0 {
-			t.Workload.Settle = 0 // the last part has ended with a sync
+			t.Workload.Settle = 0 // only this target has written since the last sync
 		} else {
 			t.Workload.Warmup = w.Warmup
 		}
@@ -157,7 +160,10 @@ func (r *matrixRun) measureCurve(ctx context.Context, s *side) (err error) {
 			break
 		}
 	}
-	return r.store.WriteResult(s.rep)
+	if l := r.lives[c.ID()]; l != nil && l.session != nil {
+		err = l.session.Sync(ctx)
+	}
+	return errors.Join(err, r.store.WriteResult(s.rep))
 }
 
 func pointOf(r *results.Result) results.LoadPoint {

@@ -204,8 +204,10 @@ func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 	if err := p.catchUp(ctx); err != nil {
 		return nil, err
 	}
-	if err := session.Sync(ctx); err != nil {
-		return nil, fmt.Errorf("final sync: %w", err)
+	if p.from != phaseCurve || p.life == nil { // a curve is one rising load, with one sync
+		if err := session.Sync(ctx); err != nil {
+			return nil, fmt.Errorf("final sync: %w", err)
+		}
 	}
 	p.synced.Store(true)
 	if err := draining.Wait(); err != nil {

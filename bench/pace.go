@@ -104,12 +104,16 @@ func (p *Plan) shortestTurn(c results.Cell) time.Duration {
 // consumers, which would work off their backlog meanwhile.
 func (r *matrixRun) turnOf(jobs []*job) time.Duration {
 	var turn time.Duration
+	allJoin := !slices.ContainsFunc(jobs, func(j *job) bool { return !joinsTurns(j.rep.Cell) })
 	for _, j := range jobs {
 		c := j.rep.Cell
 		if j.task.Part == results.PartOpen || c.Consumers > 0 || c.NeighbourPerS() > 0 {
 			return 0
 		}
-		turn = max(turn, r.p.shortestTurn(c), turnLatencies*r.pace(j.side).latency)
+		turn = max(turn, turnLatencies*r.pace(j.side).latency)
+		if allJoin || !joinsTurns(c) {
+			turn = max(turn, r.p.shortestTurn(c))
+		}
 	}
 	cycles := r.p.Base.Duration / turn
 	if cycles < 2 {
@@ -117,6 +121,10 @@ func (r *matrixRun) turnOf(jobs []*job) time.Duration {
 	}
 	return (r.p.Base.Duration + cycles - 1) / cycles
 }
+
+// joinsTurns reports whether a cell takes several turns as one, and waits as many cycles. An async slave needs long turns
+// only to time its end, and they would expose all other sides to more of the machine's noise.
+func joinsTurns(c results.Cell) bool { return c.Mode().Lags() && factor.IsRMQ(c.Driver) }
 
 // runJobs measures jobs, in turns if it can. In a run with turns it repeats a measurement that its own method has
 // falsified. That never depends on which side was ahead.
@@ -201,6 +209,11 @@ func (r *matrixRun) runOnce(ctx context.Context, jobs []*job, alone bool) {
 func (r *matrixRun) runJob(ctx context.Context, j *job, s *turns.Side, turn time.Duration) {
 	j.task.side = s
 	j.task.turn = turn
+	if turn > 0 && joinsTurns(j.rep.Cell) {
+		joined := (r.p.shortestTurn(j.rep.Cell) + turn - 1) / turn
+		j.task.turn *= joined
+		s.Every(int(joined))
+	}
 	j.out, j.err = r.part(ctx, j.rep, j.task)
 }
 

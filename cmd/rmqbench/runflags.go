@@ -189,7 +189,7 @@ func (f *runFlags) quickly() {
 		// Twice the cells, and each measurement starts up to three brokers.
 		f.preset("repl", "none,async,sync,raft")
 		f.preset("topics", "1")
-		f.preset("duration", "1250ms")
+		f.preset("duration", "1800ms")
 		f.preset("warmup", "300ms")
 		f.preset("segment", "64MiB")
 	}

@@ -21,13 +21,25 @@ type Side struct {
 	more     chan bool     // ends a turn, with whether another is wanted; closed when the side has returned
 	begin    chan struct{} // begins a turn
 	finished chan struct{} // closed when no side wants another
+	passes   int           // cycles without a turn after each one
+	started  bool
 }
+
+// Every gives the side a turn only in every nth cycle, from the first on.
+func (s *Side) Every(n int) { s.passes = n - 1 }
 
 // Await ends the side's turn, if it has one, and returns when its next begins. A side whose context has ended still
 // gets its turn, because the others end theirs at once.
 func (s *Side) Await() {
-	s.more <- true
-	<-s.begin
+	cycles := 1
+	if s.started {
+		cycles += s.passes
+	}
+	s.started = true
+	for range cycles {
+		s.more <- true
+		<-s.begin
+	}
 }
 
 // Finish ends the side's last turn, and returns when all sides have had theirs.

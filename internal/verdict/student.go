@@ -14,20 +14,28 @@ func tails(t, freedom float64) float64 {
 	for i := 1; i < steps; i++ {
 		sum += float64(2+2*(i%2)) * density(i)
 	}
-	above, _ := math.Lgamma((freedom + 1) / 2)
-	below, _ := math.Lgamma(freedom / 2)
-	return min(1, 2*math.Exp(above-below)/math.SqrtPi*sum*step/3)
+	return min(1, scale(freedom)*sum*step/3)
 }
 
-// critical is the inverse of tails.
+// scale makes the density of θ over both tails add up to 1.
+func scale(freedom float64) float64 {
+	above, _ := math.Lgamma((freedom + 1) / 2)
+	below, _ := math.Lgamma(freedom / 2)
+	return 2 * math.Exp(above-below) / math.SqrtPi
+}
+
+// critical is the inverse of tails. In logarithms that function is concave and nearly straight, so Newton's method
+// needs about three steps.
 func critical(risk, freedom float64) float64 {
-	low, high := 1.0, 1e8
-	for high > low*1.00001 {
-		if mid := math.Sqrt(low * high); tails(mid, freedom) > risk {
-			low = mid
-		} else {
-			high = mid
+	t := 3.0
+	for range 50 {
+		chance := tails(t, freedom)
+		density := scale(freedom) / math.Sqrt(freedom) * math.Pow(1+t*t/freedom, -(freedom+1)/2)
+		step := math.Log(chance/risk) * chance / (t * density)
+		t *= math.Exp(min(step, 2))
+		if math.Abs(step) < 1e-3 { // the error is about its square
+			break
 		}
 	}
-	return high
+	return t
 }

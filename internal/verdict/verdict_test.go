@@ -95,3 +95,11 @@ func TestErrorRate(t *testing.T) {
 	require.GreaterOrEqual(t, shares(0.85, 0.09, 0)[Worse], 0.99)
 	require.GreaterOrEqual(t, shares(0.85, 0.05, 0.1)[Worse], 0.95)
 }
+
+func TestCriticalInvertsTails(t *testing.T) {
+	for _, freedom := range []float64{1, 1.3, 2, 3, 7.5, 29, 500} {
+		for _, risk := range []float64{0.2, 0.05, 0.01, 1e-4, 1e-7} {
+			require.InEpsilon(t, risk, tails(critical(risk, freedom), freedom), 1e-4, "freedom %g", freedom)
+		}
+	}
+}

@@ -19,11 +19,11 @@ PAGE         ?= docs/PERFORMANCE.md
 # Steps without a budget have a quarter fewer rounds. A trial that starts a new cluster has half as many.
 FEW    = $(shell expr $(REPS) - $(REPS) / 4)
 HALF   = $(shell expr $(REPS) - $(REPS) / 2)
-ROUNDS = --settle=200ms --search=1s --server-warmup=20s --probe-budget=6s --resume $(DURATION:%=--duration=%)
+EACH_RUN = --settle=200ms --search=1s --server-warmup=20s --probe-budget=6s --resume $(DURATION:%=--duration=%)
 
 # A step adds rounds until its comparisons are decided or its budget is spent. If REPS is given, it has that many instead.
 FIXED = $(filter-out file,$(origin REPS))
-within = $(if $(FIXED),--reps=$(REPS) --duration=2s --warmup=500ms,--budget=$(or $(BUDGET),$(1))) $(ROUNDS)
+within = $(if $(FIXED),--reps=$(REPS) --duration=2s --warmup=500ms,--budget=$(or $(BUDGET),$(1))) $(EACH_RUN)
 
 # Pulsar, and replicas under a pipelined load, cannot be measured in short turns. All cells of a run share one method,
 # so these have steps of their own.
@@ -82,7 +82,7 @@ STEP_steady   = run $(WITH_KAFKA) --load=streaming --rate=max --retain=8GiB --re
 STEP_engine   = run --driver=embedded --flush=async,sync --rate=max --also=--write=mmap,mmap-warmed,direct \
 	$(if $(LOGS),--also=--driver=$(LOGS)) --segment=256MiB $(call within,6m) --warmup=500ms
 STEP_reads    = run --driver=wire --load=catch-up --backlog=256MiB --segment=64MiB --topics=1,256 --read=mmap,pread \
-	--reps=$(FEW) --duration=2s --warmup=500ms $(ROUNDS)
+	--reps=$(FEW) --duration=2s --warmup=500ms $(EACH_RUN)
 
 STEP_failover-systems = failover --driver=$(subst rocketmq,rocketmq$(comma)rocketmq-dledger,$(call drivers,$(SYSTEMS),$(CACHED))) --trials=$(HALF)
 STEP_failover-raft    = failover $(LOADED_FLAGS)

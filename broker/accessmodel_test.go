@@ -5,9 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -15,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/names"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/objectstore/s3test"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -64,17 +63,14 @@ type accessModel struct {
 var modelTeams = []string{"a", "b"}
 
 // Proves that after any grants, revocations, rotations, restarts and changes of leader, every way to a message at every node
-// agrees with a plain table. RMQ_SEED repeats a run.
+// agrees with a plain table.
 func TestAccessModel(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
-	seed, err := strconv.ParseUint(os.Getenv("RMQ_SEED"), 10, 64)
-	if err != nil {
-		seed = rand.Uint64()
-	}
+	seed := labtest.Seed(t)
 	for i, topology := range []string{"pair", "raft"} {
 		t.Run(topology, func(t *testing.T) {
 			t.Parallel()
-			t.Log("RMQ_SEED", seed)
 			keys := slices.Concat(smallDisk, s3test.Start(t).Keys(), protected, []string{"messageDelayLevel=1s 1h", "transactionTimeOut=3600000", "fileReservedSize=0"})
 			m := &accessModel{
 				replicaSet: startReplicaSet(t, topology, keys...),

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/fingerprint"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/objectstore/s3test"
 	"rmq/remoting/protocol"
 )
@@ -43,6 +44,7 @@ func awaitUnready(t *testing.T, b *Broker, why string) {
 
 // Proves that after a rotation nothing needs the old secret: a replica that starts empty has the users, and keeps them as leader.
 func TestAdmissionAfterRotation(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	eachReplicaSet(t, func(t *testing.T, s *replicaSet) {
 		s.addReader()
@@ -82,6 +84,7 @@ func TestRestoreAfterRotation(t *testing.T) {
 // Proves that nodes which cannot unseal the users serve nothing, do not lead, and destroy nothing. One that has them in its
 // file then gives them to the others.
 func TestAdmissionWithoutSecret(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	eachReplicaSet(t, func(t *testing.T, s *replicaSet) {
 		s.addReader()
@@ -143,6 +146,7 @@ func TestAdmissionFollowsSwitch(t *testing.T) {
 
 // Proves that a switch in the leader's file reaches its replicas, and that one in a follower's file opens nothing.
 func TestAdmissionByFiles(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	eachReplicaSet(t, func(t *testing.T, s *replicaSet) {
 		s.addReader()
@@ -174,6 +178,7 @@ func TestAdmissionByFiles(t *testing.T) {
 
 // Proves that a slave which lacks a revocation stops serving, and one which lacks only messages and copies of the table does not.
 func TestAdmissionOfLaggingSlave(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	s := startReplicaSet(t, "pair", protected...)
 	s.addReader()

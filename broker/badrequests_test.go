@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/rpc"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs/vfstest"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -68,6 +69,7 @@ var bodies = []string{
 
 // Proves that no request, whatever its header and body say, ends the broker or meets a fault of it: every one is answered.
 func TestBadRequests(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	b := startBroker(t, Options{Settings: settings(t, "/store", "messageDelayLevel=1s 1h"), FS: vfstest.NewHeap()})
 	p := connect(t, b)

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/health"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/objectstore/s3test"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
@@ -19,6 +20,7 @@ import (
 
 // Proves that faults which take seconds to detect are reported.
 func TestLastingFaults(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	for name, plant := range map[string]func(*testing.T){
 		"read errors":    plantReadErrors,

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/storetool"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/objectstore/s3test"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
@@ -58,8 +59,7 @@ func (p *peer) readLite(group, parent string, lites ...string) (bodies []string)
 // restart, for the offline checks, in the bucket, and after a restore from there.
 func TestAcceptedNames(t *testing.T) {
 	t.Parallel()
-	seed := rand.Uint64()
-	t.Log("seed", seed)
+	seed := labtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	s3, disk := s3test.Start(t), vfstest.NewHeap()
 	disk.SetClock(time.Now)

@@ -1,7 +1,6 @@
 package engine_test
 
 import (
-	"math/rand/v2"
 	"net/netip"
 	"sync"
 	"testing"
@@ -12,6 +11,7 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/crashtest"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/internal/virtualtime"
@@ -37,8 +37,7 @@ func openUnfilled(t *testing.T, fsys vfs.FS, write engine.WriteMode, segmentByte
 // Proves that power cuts lose no acknowledged message while groups form, writes run beside slow syncs, and zeros are written
 // ahead of them.
 func TestPowerCutInGroupCommit(t *testing.T) {
-	seed := rand.Uint64()
-	t.Log("seed", seed)
+	seed := labtest.Seed(t)
 	for write, segmentBytes := range map[engine.WriteMode]int64{
 		engine.WritePwrite: 1 << 20, engine.WriteDirect: 1 << 20, engine.WriteMmap: 6 << 20,
 	} {

@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs/vfstest"
 )
 
@@ -108,6 +109,7 @@ func (m *copiesModel) check(t *rapid.T, i int) {
 // own, while the copies of a log take turns in leading it, expire at different times, fall behind, start again, are killed with and
 // without their queue journal, lose power, have nearly full disks, and are replaced by empty ones.
 func TestCopiesModel(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		m := &copiesModel{o: small(nil, "/s"), acked: map[QueueName][]Result{}}

@@ -15,6 +15,7 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/crashtest"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 )
@@ -25,18 +26,19 @@ import (
 // flush after a power cut too, at once or when the next process has gone on for a while: what the page
 // cache shows of a sync that failed is nothing to build on.
 func TestEveryCallFails(t *testing.T) {
+	labtest.Long(t)
 	kinds := []vfs.Op{
 		vfs.OpWrite, vfs.OpSync, vfs.OpCreate, vfs.OpOpen, vfs.OpRename, vfs.OpTruncate, vfs.OpAllocate, vfs.OpSyncDir,
 		vfs.OpSyncFS, vfs.OpRemove, vfs.OpMkdir, vfs.OpMap, vfs.OpWriteback, vfs.OpLock, vfs.OpRead,
 	}
 	modes(t, func(t *testing.T, flush engine.FlushMode, write engine.WriteMode) {
 		t.Parallel()
-		seed := crashtest.Seed(t)
+		seed := labtest.Seed(t)
 		runs := 0
 		for _, op := range kinds {
 			step := 1
 			if op == vfs.OpWrite || op == vfs.OpSync || op == vfs.OpRead {
-				step = max(1, 8/crashtest.Trials(t, 1))
+				step = max(1, 8/labtest.Rounds(t, 1))
 			}
 			for n := 1; ; n += step {
 				if !failingRun(t, flush, write, vfstest.Rule{Op: op, Nth: n, Err: syscall.EIO, Short: 100}, seed) {

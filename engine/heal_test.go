@@ -167,8 +167,7 @@ func scrubbed(t *testing.T, s *Store) ScrubCycle {
 // end is truncated and reported. Without one, exactly the records that were hit are lost and named, or the start is
 // refused.
 func TestCorruptLog(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := labtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	withSample(t, func(t *testing.T, sm *sample) {
 		for range 4 {
@@ -549,8 +548,7 @@ func TestAcceptLossAfterInterruptedCycle(t *testing.T) {
 
 // A verifier passes a sound stream however it is split, and names the first corrupt record of another.
 func TestVerifier(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := labtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	withSample(t, func(t *testing.T, sm *sample) {
 		o, _ := healing(vfstest.NewHeap())

@@ -2,7 +2,6 @@ package engine
 
 import (
 	"bytes"
-	"math/rand/v2"
 	"path"
 	"testing"
 
@@ -12,6 +11,7 @@ import (
 	"rmq/engine/internal/enginetest"
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/repair"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 )
@@ -20,8 +20,7 @@ import (
 // that is the end of the log: the start needs no replica, reports no loss, and leaves no hole. Only under synchronous
 // flush a node with replicas has to catch up first.
 func TestPowerCutIsNotCorruption(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := labtest.Seed(t)
 	withSample(t, func(t *testing.T, sm *sample) {
 		away := &heapReplica{}
 		away.away.Store(true)

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"io/fs"
-	"math/rand/v2"
 	"path"
 	"strconv"
 	"sync"
@@ -19,6 +18,7 @@ import (
 	"rmq/engine/format"
 	"rmq/engine/internal/enginetest"
 	"rmq/engine/internal/layout"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -29,6 +29,7 @@ import (
 // finished index files lack: Apache starts its recovery behind those times, and never makes up for what
 // is missing before them.
 func TestStockCheckpointIsBehind(t *testing.T) {
+	labtest.Long(t)
 	ctx := context.Background()
 	base := vfstest.NewHeap()
 	fsys := vfstest.NewFaulty(base)
@@ -39,8 +40,7 @@ func TestStockCheckpointIsBehind(t *testing.T) {
 	now.Store(1_700_000_000_000)
 	o.Clock = func() time.Time { return time.UnixMilli(now.Add(1)) } // no two records have one time
 	o.EnsureDefaults()
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := labtest.Seed(t)
 
 	var all []sent
 	put := func(s *Store, queue int32, n int) {

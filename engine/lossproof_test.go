@@ -15,6 +15,7 @@ import (
 
 	"rmq/engine/internal/disk"
 	"rmq/internal/evidence"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -124,6 +125,7 @@ func TestReplicaMisreads(t *testing.T) {
 
 // A single node whose reads fail for a while neither truncates nor fills its sound log. Its start may fail.
 func TestOwnDiskMisreads(t *testing.T) {
+	labtest.Long(t)
 	withSample(t, func(t *testing.T, sm *sample) {
 		eachMisread(t, func(drive *misreading, what string) {
 			drive.FS = sm.killed.KillImage()

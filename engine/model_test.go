@@ -954,8 +954,7 @@ var variants = []variant{
 // write mode, file sizes, bounds and reopens, on the heap and on a disk.
 func TestMetamorphic(t *testing.T) {
 	t.Parallel()
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := labtest.Seed(t)
 	want := ""
 	for _, v := range variants {
 		for _, kind := range []string{"heap", "disk"} {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -15,6 +14,7 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/crashtest"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 )
@@ -254,11 +254,12 @@ func (h *history) verify(t *testing.T, o engine.Options, x cut, all []crashtest.
 // the log as it was written, and that the store can be used again. A second life on some of the
 // images shows the same for cuts during recovery.
 func TestPowerCutAtEveryCall(t *testing.T) {
+	labtest.Long(t)
 	modes(t, func(t *testing.T, flush engine.FlushMode, write engine.WriteMode) {
 		t.Parallel()
-		seed := crashtest.Seed(t)
+		seed := labtest.Seed(t)
 		rng := rand.New(rand.NewPCG(seed, uint64(flush)<<8|uint64(write)))
-		want, done, acks := crashtest.Trials(t, 1), 0, 0
+		want, done, acks := labtest.Rounds(t, 1), 0, 0
 		for done < want {
 			n, a := powerCuts(t, flush, write, rng)
 			done += n
@@ -305,9 +306,9 @@ func powerCuts(t *testing.T, flush engine.FlushMode, write engine.WriteMode, rng
 	return n, acks + len(all) - h2.floor
 }
 
-// some is all of the cuts where RMQ_CRASH_TRIALS asks for many, and else every third.
+// some is all of the cuts in the whole suite, and else every third.
 func some(cuts []cut, rng *rand.Rand) []cut {
-	if os.Getenv("RMQ_CRASH_TRIALS") != "" {
+	if labtest.Full() {
 		return cuts
 	}
 	var list []cut

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
@@ -32,6 +33,7 @@ func follow(t *testing.T, s, master *Store, end int64, show bool) {
 // it is killed under load, with checkpoints beside what arrives, queues that go into their files, and
 // hidden tails that are cut.
 func TestQueueJournalOutlivesKills(t *testing.T) {
+	labtest.Long(t)
 	for _, cut := range []bool{false, true} {
 		for _, direct := range []int{2, 7, 1000} {
 			t.Run(fmt.Sprintf("cut=%v/direct=%d", cut, direct), func(t *testing.T) { journalUnderKills(t, cut, direct) })

@@ -6,12 +6,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/remoting/protocol"
 )
 
 // Proves that no request, whatever its header and body say, ends the name server or meets a fault of it, and that it goes
 // on to serve brokers and clients.
 func TestBadRequests(t *testing.T) {
+	labtest.Long(t)
 	f := newFixture(t, "", nil)
 	c := f.dial()
 	texts := map[string]string{

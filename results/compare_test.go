@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 	"rmq/results/resultstest"
 )
@@ -22,6 +23,7 @@ func compare(t *testing.T, a, b resultstest.Options, opt results.CompareOptions)
 // Proves the exit codes of "slower by more than 5 %": 1 when it is shown, 3 when it cannot be told, 0 when it is shown
 // not to be; and that a sentence says which.
 func TestExitCodes(t *testing.T) {
+	labtest.Long(t)
 	one := resultstest.Matrix([]string{"sync"}, []int{1}, []int{64})
 	base := resultstest.Options{Cells: one, Reps: 6}
 	for name, c := range map[string]struct {

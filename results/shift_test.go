@@ -8,6 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
+
+	"rmq/internal/lab/labtest"
 )
 
 // noises are shapes that measured values come in: even, with a long tail, and with two modes.
@@ -25,6 +27,7 @@ var noises = map[string]func(*rand.Rand) float64{
 // Proves by simulation that an interval that calls itself known covers the true value in at least 95 % of all cases: of
 // a median, of a ratio of pairs, and of a ratio of runs that share no blocks.
 func TestIntervalsCoverWhatTheySay(t *testing.T) {
+	labtest.Long(t)
 	const trials, ratio = 1500, 0.8
 	least := 0.95 - 3*math.Sqrt(0.05*0.95/trials) // three standard errors of the simulation
 	for name, noise := range noises {

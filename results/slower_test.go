@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/lab/labtest"
 )
 
 // machine makes pairs of runs whose values differ from run to run by a spread. Half of its noise hits all cells of a
@@ -53,6 +55,7 @@ func (m machine) exits(trials int, factor float64) map[int]int {
 // Proves by simulation that two equal runs fail in at most 5 % of all cases, with few and many cells and repetitions, on
 // quiet and on noisy machines, paired or not; and that one repetition never decides.
 func TestEqualRunsSeldomFail(t *testing.T) {
+	labtest.Long(t)
 	const trials = 150
 	most := trials * (0.05 + 3*math.Sqrt(0.05*0.95/trials)) // three standard errors of the simulation
 	for _, paired := range []bool{true, false} {

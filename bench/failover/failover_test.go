@@ -33,6 +33,7 @@ func options(t *testing.T) failover.Options {
 // Proves that a broker that is killed and started again, or frozen, is told by every client as a gap of its length, with
 // every acknowledged message read back, and that what cannot be had is named with its reason.
 func TestOneBroker(t *testing.T) {
+	labtest.Long(t)
 	o := options(t)
 	o.Write = "mmap"
 	o.Extra = map[string]string{"set.flushIntervalCommitLog": "77"}
@@ -75,6 +76,7 @@ func TestOneBroker(t *testing.T) {
 // Proves that a group whose leader is killed goes on by itself, for the Go client as well: it asks who leads as long as
 // nothing has been sent, and nothing that was acknowledged is lost.
 func TestGroup(t *testing.T) {
+	labtest.Long(t)
 	o := options(t)
 	o.Events, o.Repl, o.Flush, o.After = []string{results.FailKill}, "raft", "sync", 3*time.Second
 	o.DataDir = t.TempDir()

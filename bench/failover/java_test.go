@@ -6,11 +6,14 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/lab/labtest"
 )
 
 // Proves that a client in a process of its own answers every message once: as its process says, and with an error what
 // that leaves open when it ends.
 func TestExternal(t *testing.T) {
+	labtest.Long(t)
 	dir := t.TempDir()
 	script := filepath.Join(dir, "client.sh")
 	require.NoError(t, os.WriteFile(script, []byte(`echo READY

@@ -6,11 +6,14 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/lab/labtest"
 )
 
 // Proves that the stages of an event are read from what brokers print: what the node that was struck says of leaders does not
 // count as noticed, nor anything that came before.
 func TestRoles(t *testing.T) {
+	labtest.Long(t)
 	at := time.Date(2026, 11, 28, 5, 37, 35, 700_500_000, time.UTC)
 	var r roleTimes
 	for i, line := range strings.Split(`time=2026-11-28T05:37:35.600Z level=INFO msg=role mode=raft role=leader epoch=5 leader=n0#1 leaderAddr=127.0.0.1:1 why=""

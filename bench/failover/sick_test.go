@@ -18,6 +18,7 @@ import (
 // Proves that each fault of a sick leader reaches the clients, that the cluster is healed for the next trial, and that every
 // acknowledged message is read back. It asserts only times that a busy machine cannot shorten.
 func TestSickLeader(t *testing.T) {
+	labtest.Long(t)
 	o := options(t)
 	o.Events = []string{results.FailMTU, results.FailSlowLeaderDisk, results.FailSlowAllDisks}
 	o.Repl = "raft"

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/ledger"
 	"rmq/internal/vfs"
 	"rmq/results"
@@ -43,6 +44,7 @@ func TestFit(t *testing.T) {
 // Proves that what is not found after retention has removed log has expired and voids its trials, and that the same is a
 // loss where nothing was removed.
 func TestRetentionIsNoLoss(t *testing.T) {
+	labtest.Long(t)
 	for _, removed := range []int64{0, 4096} {
 		f := &results.Failover{}
 		e := &clusterRun{r: &failoverRun{f: f}}

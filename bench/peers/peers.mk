@@ -39,28 +39,24 @@ peer-rabbitmq: peer-perftest
 	rm -rf $(PEERS_DIR)/rabbitmq
 	micromamba create -q -y -p $(PEERS_DIR)/rabbitmq -c conda-forge rabbitmq-server=$(RABBITMQ)
 
-peer-seaweedfs: $(PEERS_DIR)/seaweedfs/bin/weed ## the S3 server of `rmqbench run --tier=s3` and of the tests of buckets
+peer-seaweedfs: $(PEERS_DIR)/seaweedfs/bin/weed # the S3 server of `rmqbench run --tier=s3` and of the tests of buckets
 
 $(PEERS_DIR)/seaweedfs/bin/weed:
 	@command -v micromamba >/dev/null || { echo "make peer-seaweedfs: it needs micromamba, which installs it from conda-forge"; exit 1; }
 	rm -rf $(PEERS_DIR)/seaweedfs
 	micromamba create -q -y -p $(PEERS_DIR)/seaweedfs -c conda-forge seaweedfs=$(SEAWEEDFS)
 
-.PHONY: logs-test
-logs-test: peer-pebble peer-rocketmq-store peer-chronicle ## load, kill and read back the other embedded logs
-	RMQBENCH_PEERS=$(PEERS_DIR) $(GO) test -count=1 -run TestInstalledLogs ./cmd/rmqbench/internal/logs
-
 .PHONY: bench-apache bench-dledger
 
 # Apache has two kinds of raft group: its controller mode, and DLedger.
 APACHE = rocketmq$(if $(findstring raft,$(REPL)),$(comma)rocketmq-dledger)
 
-bench-apache: build ## rmq and Apache RocketMQ in interleaved rounds: REPL=none,async,sync,raft FLUSH=async,sync OUT=dir ARGS='--producers=4 --window=64'
+bench-apache: build # rmq and Apache RocketMQ in interleaved rounds: REPL=none,async,sync,raft FLUSH=async,sync OUT=dir ARGS='--producers=4 --window=64'
 	@[ -e $(PEERS_DIR)/rocketmq ] || $(MAKE) peer-rocketmq
 	$(BIN)/rmqbench run --driver=$(APACHE),ours --repl=$(or $(REPL),none) --flush=$(or $(FLUSH),async) $(if $(OUT),--out=$(OUT)) \
 		$(or $(ARGS),--load=waiting$(comma)streaming --rate=max --reps=6)
 
-bench-dledger: build ## kill the leader of a DLedger group of Apache RocketMQ, and of a raft group of rmq: ARGS=--trials=30
+bench-dledger: build # kill the leader of a DLedger group of Apache RocketMQ, and of a raft group of rmq: ARGS=--trials=30
 	@[ -e $(PEERS_DIR)/rocketmq ] || $(MAKE) peer-rocketmq
 	$(BIN)/rmqbench failover --driver=rocketmq-dledger,ours --flush=$(or $(FLUSH),async) --trials=10 $(ARGS)
 

@@ -15,6 +15,7 @@ import (
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 )
 
@@ -34,6 +35,7 @@ func listing(t *testing.T, dir string) []string {
 // Proves that a probe with a small budget measures every limit that the results package knows by
 // name, keeps its budget, calls Progress once a step in order, and leaves nothing behind.
 func TestRunMeasuresEverything(t *testing.T) {
+	labtest.Long(t)
 	dir := t.TempDir()
 	var seen []int
 	var p results.Probe
@@ -101,6 +103,7 @@ func unhurried(t *testing.T, budget time.Duration, probe func(budget time.Durati
 // Proves that the drift check measures three limits under the names that Run uses, so that the
 // two can be compared.
 func TestDriftRepeatsLimitsOfRun(t *testing.T) {
+	labtest.Long(t)
 	dir := t.TempDir()
 	d := unhurried(t, 300*time.Millisecond, func(budget time.Duration) results.ProbeRun {
 		d, err := Drift(t.Context(), Options{Dir: dir, Budget: budget})
@@ -121,6 +124,7 @@ func TestDriftRepeatsLimitsOfRun(t *testing.T) {
 // Proves that a probe cancelled at the beginning of any step, or in the middle of one, ends with
 // the context's error and leaves no file.
 func TestCancelLeavesNothing(t *testing.T) {
+	labtest.Long(t)
 	for at := range 9 {
 		dir := t.TempDir()
 		ctx, cancel := context.WithCancel(t.Context())
@@ -151,6 +155,7 @@ func TestCancelLeavesNothing(t *testing.T) {
 // Proves that a directory in memory is probed and said to be no disk, and that the large-folio
 // trap is then called unverified instead of absent.
 func TestMemoryFileSystemIsFlagged(t *testing.T) {
+	labtest.Long(t)
 	var st unix.Statfs_t
 	if err := unix.Statfs("/dev/shm", &st); err != nil || st.Type != tmpfsMagic {
 		t.Skip("no tmpfs at /dev/shm")

@@ -17,8 +17,8 @@ import (
 	"go.uber.org/goleak"
 
 	"rmq/engine"
-	"rmq/internal/crashtest"
 	"rmq/internal/evidence"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/objectstore"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
@@ -48,7 +48,7 @@ type world struct {
 func newWorld(t *testing.T) *world {
 	t.Helper()
 	t.Parallel()
-	w := &world{t: t, rng: rand.New(rand.NewPCG(crashtest.Seed(t), 1))}
+	w := &world{t: t, rng: rand.New(rand.NewPCG(labtest.Seed(t), 1))}
 	disk := vfstest.NewHeap()
 	disk.SetClock(w.now)
 	w.bucket = objectstore.Dir{FS: disk, Root: "/bucket"}

@@ -7,11 +7,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 )
 
 // Proves that lots decide which build begins a turn: neither does one always begin, nor do they take turns at it.
 func TestAgainstDrawsLots(t *testing.T) {
+	labtest.Long(t)
 	const seed = "--seed=1"
 	t.Log(seed)
 	dir := filepath.Join(t.TempDir(), "run")

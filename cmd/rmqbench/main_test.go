@@ -23,6 +23,7 @@ import (
 	"rmq/bench"
 	"rmq/engine"
 	"rmq/internal/factor"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/results"
 	"rmq/results/resultstest"
@@ -69,6 +70,7 @@ func must(err error) {
 
 // Shows what a user sees: exit codes, what is on stdout and what is not, and which files are left.
 func TestScripts(t *testing.T) {
+	labtest.Long(t)
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata/script",
 		Setup: func(env *testscript.Env) error {

@@ -19,6 +19,7 @@ import (
 	"rmq/engine"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/drive"
+	"rmq/internal/lab/labtest"
 	"rmq/namesrv"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -182,6 +183,7 @@ func runPlanted(t *testing.T, fault string, flags ...string) (code int, printed 
 
 // Proves that a broker which loses one acknowledged message in a thousand fails the run, and that the run counts them.
 func TestLosingBroker(t *testing.T) {
+	labtest.Long(t)
 	code, printed, rep := runPlanted(t, faultLoses, "--rate=max", "--max-bytes=16MiB")
 	require.Equal(t, exitFailed, code)
 	v := rep.Closed.Verify
@@ -193,6 +195,7 @@ func TestLosingBroker(t *testing.T) {
 
 // Proves that a broker which acknowledges before it flushes fails the run, although every message can be read back.
 func TestEarlyBroker(t *testing.T) {
+	labtest.Long(t)
 	code, printed, rep := runPlanted(t, faultEarly, "--flush=sync", "--producers=4", "--rate=200")
 	require.Equal(t, exitFailed, code)
 	require.True(t, rep.Open.Verify.OK())
@@ -204,9 +207,7 @@ func TestEarlyBroker(t *testing.T) {
 
 // Proves that a power cut takes unflushed messages: a figure under async flush, and a failure if sync flush was guaranteed.
 func TestPowerCutFindsEarlyBroker(t *testing.T) {
-	if why := drive.Missing(); why != "" {
-		t.Skip(why)
-	}
+	labtest.Needs(t, labtest.Need{What: "root and /dev/fuse", Missing: drive.Missing})
 	for flush, want := range map[string]int{"async": exitOK, "sync": exitFailed} {
 		t.Run(flush, func(t *testing.T) {
 			t.Parallel()
@@ -222,6 +223,7 @@ func TestPowerCutFindsEarlyBroker(t *testing.T) {
 
 // Proves that latencies show answers that come late, and that neither the machine nor the load generator is blamed for them.
 func TestLateBroker(t *testing.T) {
+	labtest.Long(t)
 	code, _, rep := runPlanted(t, faultLate, "--producers=1", "--window=16")
 	require.Equal(t, exitOK, code)
 	for _, r := range rep.Parts() {
@@ -235,6 +237,7 @@ func TestLateBroker(t *testing.T) {
 // Proves that latencies count from when messages were due: with one in flight, a pause holds up a single answer, and the sends of all that
 // were due meanwhile.
 func TestPausingBroker(t *testing.T) {
+	labtest.Long(t)
 	_, _, rep := runPlanted(t, faultPauses, "--producers=1", "--window=1", "--rate=100", "--open-window=1")
 	require.GreaterOrEqual(t, rep.Open.Latency.Response.P90, us(pauseTime/4))
 }

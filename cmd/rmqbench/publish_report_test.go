@@ -16,6 +16,7 @@ import (
 	"rmq/cmd/rmqbench/internal/outage"
 	"rmq/cmd/rmqbench/internal/performance"
 	"rmq/internal/factor"
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 	"rmq/results/resultstest"
 )
@@ -50,6 +51,7 @@ func plannedCells(t *testing.T, step string) []results.Cell {
 
 // Proves that make report measures no cell twice beside other systems.
 func TestReportMeasuresEachCellOnce(t *testing.T) {
+	labtest.Needs(t, labtest.Tool("make"))
 	steps := map[string]string{}
 	for _, step := range []string{"java", "brokers", "brokers-durable", "batching", "steady", "engine", "reads"} {
 		cells := plannedCells(t, step)
@@ -63,6 +65,7 @@ func TestReportMeasuresEachCellOnce(t *testing.T) {
 
 // Proves that a resumed report spends no second budget on a complete step, unless it is asked to.
 func TestReportSkipsCompleteSteps(t *testing.T) {
+	labtest.Needs(t, labtest.Tool("make"))
 	dir := t.TempDir()
 	_, err := resultstest.Write(filepath.Join(dir, "java"), resultstest.Known(plannedCells(t, "java")[:1], 1, knownSpeeds))
 	require.NoError(t, err)
@@ -177,6 +180,7 @@ func textOf(t *testing.T, path ...string) string {
 // Proves that the page finds the cells that make report measures, draws the conclusions that are known to be right,
 // and can be made again from its archive.
 func TestReportOfKnownResults(t *testing.T) {
+	labtest.Long(t)
 	dir, brokers := knownReport(t)
 	root := publishReport(t, dir, emptyOverview)
 	page := textOf(t, root, "docs/PERFORMANCE.md")
@@ -220,6 +224,7 @@ func TestReportOfKnownResults(t *testing.T) {
 
 // Proves that a rival's point of another build is named, and that one of rmq is rejected.
 func TestPointOfAnotherBuild(t *testing.T) {
+	labtest.Long(t)
 	dir, _ := knownReport(t)
 	point := filepath.Join(dir, "topics", "kafka-1-0")
 	st, err := resultstest.Write(point, resultstest.Known(plannedCells(t, "batching")[:1], 1, knownSpeeds))

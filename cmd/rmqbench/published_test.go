@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 	"rmq/results/report"
 	"rmq/results/resultstest"
@@ -17,6 +18,7 @@ import (
 
 // Proves that a page can be made again, to the letter, from the run that was written beside it.
 func TestPageFromItsRun(t *testing.T) {
+	labtest.Long(t)
 	var cells []results.Cell
 	for _, driver := range []string{"ours", "kafka"} {
 		for _, rate := range []string{"max", "1000", "4000"} {
@@ -86,6 +88,7 @@ func TestPageFromItsRun(t *testing.T) {
 
 // Proves that the performance page, its tables, its chart and the README's figures all come from the one archive.
 func TestPublishedPage(t *testing.T) {
+	labtest.Long(t)
 	const root = "../.."
 	archives, err := filepath.Glob(filepath.Join(root, "docs", "*"+results.ArchiveSuffix))
 	require.NoError(t, err)

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/bench/driver/wire"
+	"rmq/internal/lab/labtest"
 	"rmq/remoting"
 )
 
@@ -56,6 +57,7 @@ func onTarget(t *testing.T, c *wire.Cluster, code int, command string) string {
 
 // Proves that of two clusters at one name server only the chosen one gets load, and none without a choice.
 func TestTargetCluster(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	staging := startMaster(t, nil, "s", "brokerClusterName=Staging")
 	production := startMaster(t, staging, "p", "brokerClusterName=Production", "flushDiskType=SYNC_FLUSH")
@@ -73,6 +75,7 @@ func TestTargetCluster(t *testing.T) {
 
 // Proves that one producer loads both masters evenly, and that one consumer reads both, by pull and by pop.
 func TestTargetMasters(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	a := startMaster(t, nil, "a")
 	b := startMaster(t, a, "b")
@@ -86,6 +89,7 @@ func TestTargetMasters(t *testing.T) {
 
 // Proves that no load takes a broker to the point where it deletes messages: a known one is rejected, and others stop.
 func TestTargetRoom(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	const full = shortRun + "--rate=max --size=16KiB --duration=5s "
 	for _, command := range []string{

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -36,6 +37,7 @@ func allFiles(fsys vfs.FS, dir string) (names []string) {
 // Whatever is changed in whichever files, verify and dump finish without an error, and repair makes a
 // store that has no faults, that the engine opens, and whose every body was in the store before.
 func TestRandomDamage(t *testing.T) {
+	labtest.Long(t)
 	closed, _ := made(t, 150)
 	running := vfstest.NewHeap()
 	s := openEngine(t, small(running, "store"))

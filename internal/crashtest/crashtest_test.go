@@ -40,7 +40,7 @@ func TestKilledChildLosesNothing(t *testing.T) {
 				continue
 			}
 			t.Run(flush.String()+"/"+write.String(), func(t *testing.T) {
-				testKills(t, exe, flush, write, Trials(t, 3))
+				testKills(t, exe, flush, write, labtest.Rounds(t, 3))
 			})
 		}
 	}
@@ -48,7 +48,7 @@ func TestKilledChildLosesNothing(t *testing.T) {
 
 func testKills(t *testing.T, exe string, flush engine.FlushMode, write engine.WriteMode, n int) {
 	t.Helper()
-	seed := Seed(t)
+	seed := labtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, uint64(flush)<<8|uint64(write)))
 	var c Config
 	var acks []Ack

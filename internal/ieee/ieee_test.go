@@ -5,11 +5,12 @@ import (
 	"hash/crc32"
 	"math/rand/v2"
 	"testing"
+
+	"rmq/internal/lab/labtest"
 )
 
 func TestEveryLengthAndAlignment(t *testing.T) {
-	seed := rand.Uint64()
-	t.Log("seed", seed)
+	seed := labtest.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	data := make([]byte, 1300)
 	for i := range data {

@@ -10,6 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
+
+	"rmq/internal/lab/labtest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -96,8 +98,7 @@ func TestRewindUnderWaiters(t *testing.T) {
 // Shows that no wake-up is lost when many goroutines advance, wait and give up at once.
 func TestHammer(t *testing.T) {
 	const last = 2000
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := labtest.Seed(t)
 	var m Mark
 	var wg sync.WaitGroup
 	var reached atomic.Int64

@@ -15,12 +15,13 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/crashtest"
+	"rmq/internal/lab/labtest"
 	"rmq/replication"
 )
 
 // Proves that a stream that is cut in the middle of frames, again and again, goes on where it was.
 func TestCuts(t *testing.T) {
-	rng := rand.New(rand.NewPCG(crashtest.Seed(t), 1))
+	rng := rand.New(rand.NewPCG(labtest.Seed(t), 1))
 	m := master(t, nil)
 	p := newLink(t, m)
 	s := slave(t, m, "a:1", func(o *Options) { o.Master = p.Addr() })
@@ -203,7 +204,7 @@ var columns = []struct {
 // Proves the cells of the fault matrix in which machines lose their power (F10 to F14) or are killed
 // (F01, F04), for all columns: what was acked is there afterwards, but for what the mode may lose.
 func TestPowerCuts(t *testing.T) {
-	seed := crashtest.Seed(t)
+	seed := labtest.Seed(t)
 	for _, col := range columns {
 		for _, fault := range []string{"kill master", "kill both", "cut master", "cut slave", "cut both", "cut slave, lose master"} {
 			t.Run(col.name+"/"+fault, func(t *testing.T) {

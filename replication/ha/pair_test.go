@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/crashtest"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/internal/witness"
@@ -91,7 +91,7 @@ func TestPairRecovers(t *testing.T) {
 	for name, event := range pairEvents {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			seed := crashtest.Seed(t)
+			seed := labtest.Seed(t)
 			flush := []func(*Options){nil, syncFlush}[rand.New(rand.NewPCG(seed, 0)).IntN(2)]
 			w, _, _ := newSite(t, both(withFailover, flush))
 			x := newSender(seed)
@@ -212,7 +212,7 @@ func TestPairLosesPowerAtEachSave(t *testing.T) {
 
 			m.host.Down()
 			s.host.Down()
-			seed := crashtest.Seed(t)
+			seed := labtest.Seed(t)
 			images := map[*member]*vfstest.Heap{m: m.heap.CrashImage(seed), s: s.heap.CrashImage(seed)}
 			gate.Open()
 			m.close()

@@ -7,8 +7,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
-	"os"
-	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -16,21 +14,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
-	"rmq/internal/crashtest"
+	"rmq/internal/lab/labtest"
 	"rmq/message"
 	"rmq/replication"
 )
 
 // TestRandomLives proves that acked messages stay, and stay at their queue offsets, whatever a master and its slaves live through
 // in whatever order: retention, stops, kills, power cuts, wiped slaves, cut links and promotions. Each node comes back by
-// itself. RMQ_ROUNDS=100 plays longer.
+// itself.
 func TestRandomLives(t *testing.T) {
-	seed, rounds := crashtest.Seed(t), 3
-	if text := os.Getenv("RMQ_ROUNDS"); text != "" {
-		n, err := strconv.Atoi(text)
-		require.NoError(t, err, "RMQ_ROUNDS")
-		rounds = n
-	}
+	labtest.Long(t)
+	seed := labtest.Seed(t)
+	rounds := labtest.Rounds(t, 3)
 	for i, col := range columns {
 		t.Run(col.name, func(t *testing.T) {
 			t.Parallel()

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
-	"rmq/internal/crashtest"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/powercut"
 	"rmq/internal/vfs/vfstest"
@@ -59,7 +59,7 @@ func (d *drive) kill(t *testing.T, n *node, key uint64) {
 // killed, and started before the other one is back, with the settings of the master changed meanwhile; and that the pair
 // comes back by itself once both are started as they were.
 func TestRandomRestarts(t *testing.T) {
-	seed := crashtest.Seed(t)
+	seed := labtest.Seed(t)
 	for i := range uint64(4) {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			t.Parallel()

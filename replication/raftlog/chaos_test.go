@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/run"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -179,6 +180,7 @@ func (c *cluster) read(n *Node, h *history, queue int32, from int64) (int64, err
 // empty for a while; that histories of each queue are linearizable; and that committed logs agree. RAFT_CHAOS_SEEDS runs many,
 // RAFT_CHAOS_SEED one.
 func TestChaos(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	seeds := 1
 	if s := os.Getenv("RAFT_CHAOS_SEEDS"); s != "" {

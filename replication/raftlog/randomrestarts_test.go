@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
-	"rmq/internal/crashtest"
+	"rmq/internal/lab/labtest"
 	"rmq/message"
 	"rmq/replication"
 )
@@ -32,7 +32,7 @@ type restartWorld struct {
 // votes if it did before.
 func TestRandomRestarts(t *testing.T) {
 	t.Parallel()
-	seed := crashtest.Seed(t)
+	seed := labtest.Seed(t)
 	for i := range uint64(3) {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			t.Parallel()

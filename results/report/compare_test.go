@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 	"rmq/results/report"
 	"rmq/results/resultstest"
@@ -64,6 +65,7 @@ func TestCompare(t *testing.T) {
 
 // Proves the first sentence: the verdict with its ratio and interval, or why there is no comparison.
 func TestCompareAnswer(t *testing.T) {
+	labtest.Long(t)
 	one := func(reps int) resultstest.Options {
 		return resultstest.Options{Reps: reps, Cells: resultstest.Matrix([]string{"sync"}, []int{1}, []int{64})}
 	}

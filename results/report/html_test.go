@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 	"rmq/results/report"
 	"rmq/results/resultstest"
@@ -201,16 +202,8 @@ func TestTicksAreShort(t *testing.T) {
 // Proves that the page of a browser is more than bytes: headless Chromium renders it, light and
 // dark, wide and narrow, into a picture that is not empty. Skips loudly where there is none.
 func TestHTMLPicture(t *testing.T) {
-	browser := ""
-	for _, n := range []string{"chromium", "chromium-browser", "google-chrome"} {
-		if p, err := exec.LookPath(n); err == nil {
-			browser = p
-			break
-		}
-	}
-	if browser == "" {
-		t.Skip("SKIPPED: no chromium on PATH, the page was not checked")
-	}
+	browser := labtest.Chromium()
+	labtest.Needs(t, labtest.Tool(browser))
 	dir := t.ArtifactDir()
 	file := filepath.Join(dir, "report.html")
 	require.NoError(t, os.WriteFile(file, page(t, quick()), 0o644))

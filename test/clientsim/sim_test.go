@@ -3,7 +3,6 @@
 package clientsim
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -16,25 +15,28 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/lab/labtest"
 )
 
-// TestContract proves that no seed violates the contract. It runs RMQ_SEEDS seeds from RMQ_SEED on.
+// TestContract proves that no seed violates the contract. It runs RMQ_ROUNDS seeds from RMQ_SEED on.
 func TestContract(t *testing.T) {
-	first, n := number(t, "RMQ_SEED"), number(t, "RMQ_SEEDS")
+	first := int(labtest.SeedOr(t, 1))
+	n := labtest.Rounds(t, 1)
 	for seed := first; seed < first+n; seed++ {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			t.Parallel()
 			if report := runSeed(t, seed); report != "" {
-				t.Errorf("seed %d; repeat it with: make client-sim SEED=%d SCENARIO=%s\n%s", seed, seed, os.Getenv("RMQ_SCENARIO"), report)
+				t.Errorf("seed %d; repeat it with: make suite NAME=client-sim SEED=%d CELLS=%s\n%s", seed, seed, os.Getenv("RMQ_CELLS"), report)
 			}
 		})
 	}
 }
 
-// TestEveryPointFails proves that the checks can fail. It needs a client from before the contract: see make client-sim-old.
+// TestEveryPointFails proves that the checks can fail. It needs a client from before the contract: see make suite NAME=client-sim-old.
 func TestEveryPointFails(t *testing.T) {
 	if os.Getenv("RMQ_OLD_CLIENT") == "" {
-		t.Skip("run make client-sim-old")
+		t.Skip("run make suite NAME=client-sim-old")
 	}
 	left := []point{atLeastOnce, inOrder, callsEnd, boundedMemory, isolation, batchingPays}
 	for seed := 1; seed <= 100 && len(left) > 0; seed++ {
@@ -46,12 +48,6 @@ func TestEveryPointFails(t *testing.T) {
 		}
 	}
 	require.Empty(t, left, "no seed violates these points")
-}
-
-func number(t *testing.T, name string) int {
-	n, err := strconv.Atoi(cmp.Or(os.Getenv(name), "1"))
-	require.NoError(t, err, name)
-	return n
 }
 
 // runSeed returns the violations of a seed, one a line. A process of its own gives the seed a heap that can be measured,
@@ -76,9 +72,9 @@ func TestChild(t *testing.T) {
 	if dir == "" {
 		t.Skip("TestContract starts it")
 	}
-	seed := number(t, "RMQ_SEED")
+	seed := labtest.Seed(t)
 	synctest.Test(t, func(*testing.T) {
-		simulate(uint64(seed), dir)
+		simulate(seed, dir)
 		os.Exit(0) // a bubble would wait for deadlocked goroutines
 	})
 }

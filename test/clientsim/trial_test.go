@@ -77,7 +77,7 @@ func simulate(seed uint64, dir string) {
 	}
 	c := newCluster(rand.New(rand.NewPCG(seed, 0)), log)
 	for i, s := range scenarios {
-		if only := os.Getenv("RMQ_SCENARIO"); only != s.name && (only != "" || seed%2 != s.parity) {
+		if only := os.Getenv("RMQ_CELLS"); only != s.name && (only != "" || seed%2 != s.parity) {
 			continue
 		}
 		t := &trial{

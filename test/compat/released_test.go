@@ -23,6 +23,7 @@ import (
 	"rmq/client"
 	"rmq/engine"
 	"rmq/engine/storetool"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/message"
 	"rmq/replication/raftlog"
@@ -78,6 +79,7 @@ func TestReleasedStores(t *testing.T) {
 		t.Run(release+"/"+name, func(t *testing.T) {
 			t.Parallel()
 			if name == "report" {
+				labtest.Long(t)
 				checkReport(t, release, file)
 				return
 			}

@@ -62,24 +62,17 @@ var pages = []string{
 	"docs/zh/README.md", "docs/zh/deploy.md",
 }
 
-// Proves that the commands of the guides do what their pages show, typed as they are printed. Guides for several hosts
-// are played by `make guides`.
+// Proves that the commands of the guides do what their pages show, typed as they are printed.
 func TestGuides(t *testing.T) {
-	if why := namespacesMissing(); why != "" {
-		t.Skip(why)
-	}
+	labtest.Needs(t, labtest.Root)
 	dir := programs(t)
-	all := os.Getenv("RMQ_GUIDES") == "all"
 	if *onePage != "" {
-		pages, all = []string{*onePage}, true
+		pages = []string{*onePage}
 	}
 	for _, page := range pages {
 		ofPage := guides(t, today, page)
 		require.NotEmpty(t, ofPage, "%s has no commands to play", page)
 		for _, g := range ofPage {
-			if len(g.hosts()) > 1 && !all {
-				continue
-			}
 			g.skipIdleWait()
 			t.Run(filepath.Base(page)+"/"+g.title, func(t *testing.T) {
 				t.Parallel()
@@ -91,9 +84,7 @@ func TestGuides(t *testing.T) {
 
 // Proves that a guide whose commands fail, or print something else than the page shows, is found, with the line of the page.
 func TestGuideThatDoesNotWork(t *testing.T) {
-	if why := namespacesMissing(); why != "" {
-		t.Skip(why)
-	}
+	labtest.Needs(t, labtest.Root)
 	dir := t.TempDir()
 	require.NoError(t, os.MkdirAll(filepath.Join(dir, "bin"), 0o755))
 	require.NoError(t, os.MkdirAll(filepath.Join(dir, "conf"), 0o755))

@@ -73,16 +73,6 @@ func startRole(t *testing.T, role string, namespaces uintptr, edit func(*exec.Cm
 	return in, out, cmd
 }
 
-// namespacesMissing says why this machine cannot play guides, "" if it can.
-func namespacesMissing() string {
-	cmd := exec.Command("true")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWPID | syscall.CLONE_NEWNS}
-	if err := cmd.Run(); err != nil {
-		return "the guides are NOT PLAYED: they need root and network namespaces: " + err.Error()
-	}
-	return ""
-}
-
 // beHost makes a host of this process, with the address on eth0, and then a shell that reads its standard input.
 func beHost(address string) error {
 	if err := unix.Mount("", "/", "", unix.MS_PRIVATE|unix.MS_REC, ""); err != nil {

@@ -14,6 +14,7 @@ import (
 	"rmq/broker"
 	"rmq/internal/config"
 	"rmq/internal/daemon/keyhelp"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/namesrv"
 )
@@ -126,6 +127,7 @@ func keyRows(section keyhelp.Section) [][]string {
 
 // Proves that --help-all of the real programs prints every row of the page, and no further key.
 func TestKeysInHelp(t *testing.T) {
+	labtest.Long(t)
 	page, err := os.ReadFile("../../docs/reference/keys.md")
 	require.NoError(t, err)
 	for _, p := range keyPrograms() {

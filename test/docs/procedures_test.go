@@ -194,16 +194,16 @@ func (p *procedure) guide(t *testing.T) *guide {
 }
 
 // Proves that applications do not notice the maintenance procedures of the manual: no send fails, and each message
-// reaches each consumer group once. `make procedures` plays them; otherwise this only checks that the manual has them.
+// reaches each consumer group once. `make suite NAME=procedures` plays them; otherwise this only checks that the manual has them.
 func TestProcedures(t *testing.T) {
 	var all []*guide
 	for _, p := range procedures {
 		all = append(all, p.guide(t))
 	}
-	if os.Getenv("RMQ_GUIDES") != "procedures" {
+	if !labtest.Full() {
 		return
 	}
-	require.Empty(t, namespacesMissing())
+	labtest.Needs(t, labtest.Root)
 
 	dir := programs(t)
 	out, err := exec.CommandContext(t.Context(), "go", "build", labtest.BuildFlag, "-o", dir+"/bin/", "./traffic").CombinedOutput()

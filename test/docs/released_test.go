@@ -18,6 +18,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/lab/labtest"
 )
 
 // exception is something that an earlier manual shows, and that must not work any more.
@@ -52,9 +54,9 @@ var full = flag.Bool("full", false, "also play the guides of earlier releases th
 func TestReleasedManuals(t *testing.T) {
 	commits := strings.Fields(os.Getenv("RMQ_MANUALS"))
 	if len(commits) == 0 {
-		t.Skip("run `make manuals`, which needs the history of a full clone")
+		t.Skip("run `make suite NAME=manuals`, which needs the history of a full clone")
 	}
-	require.Empty(t, namespacesMissing())
+	labtest.Needs(t, labtest.Root)
 	bin := programs(t) + "/bin"
 	require.NoError(t, os.Rename(bin+"/programs/rmqbench", bin+"/rmqbench"))
 	var releases []*release
@@ -223,7 +225,7 @@ func writing(file, text string) string {
 	return "cat > " + file + " <<'END_OF_FILE'\n" + text + "\nEND_OF_FILE\n"
 }
 
-// guides plays the guides that neither `make guides` nor a newer release has.
+// guides plays the guides that neither TestGuides nor a newer release has.
 func (v *verdicts) guides(t *testing.T, r *release) {
 	for _, page := range pages {
 		for _, g := range guides(t, today, page) {

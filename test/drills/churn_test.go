@@ -19,8 +19,7 @@ const storeCaches = 96 << 20
 // Proves that the broker loses nothing, mixes nothing up and keeps nothing when connections die under
 // load: 5 % of 40 of them, at random, every tenth of a second; raw producers and a push consumer alike.
 func TestRobustClientsKilled(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := labtest.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 1))
 	// Clients are told of hostC, where connections are cut.
 	c := newCluster(t, 1, []string{"conf/single/broker.conf"})

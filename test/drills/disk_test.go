@@ -24,9 +24,7 @@ func smallDisk(t testing.TB, size string) string {
 	t.Helper()
 	dir := t.TempDir()
 	err := unix.Mount("none", dir, "tmpfs", 0, "size="+size)
-	if errors.Is(err, unix.EPERM) {
-		t.Skip("*** NOT TESTED: a full disk. Mounting a small file system takes root, or CAP_SYS_ADMIN. ***")
-	}
+	require.NotErrorIs(t, err, unix.EPERM, "a small file system needs root")
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, unix.Unmount(dir, 0)) })
 	return dir

@@ -3,11 +3,5 @@
 // garbage. Each verdict is by audit over the wire: what was acknowledged is there, in order, once.
 //
 // The programs come from bin/ (make build), the configuration from conf/. Hosts are 127.0.0.1, .2 and .3;
-// ports are those of the guides where they are free. The tests need the build tag drills:
-//
-//	make drills          failover drills of every topology of conf
-//	make robust          the fault matrix, kills under load, bad input, full disks
-//	make power           power cuts in every topology of conf, on drives with a write cache; takes root
-//	make soak SOAK=30m   random faults with retention on, in random order
-//	make drills-short    a few rounds of everything, what CI runs
+// ports are those of the guides where they are free. The tests need the build tag drills; make suite lists their suites.
 package drills

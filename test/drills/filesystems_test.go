@@ -40,9 +40,7 @@ func command(t *testing.T, name string, args ...string) string {
 // mountImage mounts a new file system on a loop device.
 func mountImage(t *testing.T, kind string, sectorBytes int) string {
 	t.Helper()
-	if _, err := os.Stat("/dev/loop-control"); err != nil || os.Geteuid() != 0 {
-		t.Skip("*** NOT TESTED: real file systems. They take root and loop devices. ***")
-	}
+	labtest.Needs(t, labtest.Root, labtest.Tool("mkfs."+kind))
 	image, dir := filepath.Join(t.TempDir(), "image"), t.TempDir()
 	command(t, "truncate", "-s", strconv.Itoa(imageBytes), image)
 	out, err := exec.CommandContext(t.Context(), "losetup", "--find", "--show", "-b", strconv.Itoa(sectorBytes), image).CombinedOutput()

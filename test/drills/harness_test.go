@@ -39,15 +39,7 @@ const (
 )
 
 // rounds is how often a fault is repeated.
-func rounds(t testing.TB) int {
-	text := os.Getenv("RMQ_ROUNDS")
-	if text == "" {
-		return 3
-	}
-	n, err := strconv.Atoi(text)
-	require.NoError(t, err, "RMQ_ROUNDS is a number")
-	return n
-}
+func rounds(t testing.TB) int { return labtest.Rounds(t, 3) }
 
 // ports are those of a deployment; they are the same on every host.
 type ports struct {

@@ -40,7 +40,7 @@ func javaReads(t *testing.T, line, nameServers, topic, broker string, want int64
 	t.Helper()
 	argv, ok := javaCommand(t, line, "flow.Read", nameServers, topic, javaGroup(line), "60")
 	if !ok {
-		t.Logf("*** NOT PLAYED: no unmodified Java consumer (%s). Install a JDK and Maven, and run `make drills`. ***", line)
+		t.Logf("*** NOT PLAYED: no unmodified Java consumer (%s). Install a JDK and Maven, and run `make suite NAME=drills`. ***", line)
 		return
 	}
 	began, starts := time.Now(), 1

@@ -38,7 +38,7 @@ const (
 // plays maps the id of each row of the matrix to the function that injects the fault into a cluster under load and checks what
 // the row promises.
 var plays = map[string]func(*trial){
-	"F01": func(x *trial) { x.repeat(rounds(x), x.killLeader) },
+	"F01": func(x *trial) { x.repeat(3, x.killLeader) },
 	"F02": killAtPoints,
 	"F03": killForGood,
 	"F04": func(x *trial) { x.repeat(2, x.killAll) },
@@ -135,17 +135,13 @@ func (x *trial) note(format string, args ...any) {
 	x.run.Add(&fault.Run{Notes: []string{fmt.Sprintf(format, args...)}})
 }
 
-// TestMatrix plays the fault matrix. By environment: RMQ_N=5 runs a cell; RMQ_CELLS=F01,F04 and
-// RMQ_MODES=nA,rS, the cells, all by default; RMQ_KEY the key of the first run; RMQ_RESULTS the directory
+// TestMatrix plays the fault matrix. By environment: RMQ_ROUNDS=5 runs a cell; RMQ_CELLS=F01,F04 and
+// RMQ_MODES=nA,rS, the cells, all by default; RMQ_SEED the key of the first run; RMQ_RESULTS the directory
 // of results.jsonl, to which runs are added: a cell that has its runs is left out. Without it only the
 // cells of the short form are played, once.
 func TestMatrix(t *testing.T) {
-	n, dir, short := 1, os.Getenv("RMQ_RESULTS"), false
-	if text := os.Getenv("RMQ_N"); text != "" {
-		var err error
-		n, err = strconv.Atoi(text)
-		require.NoError(t, err, "RMQ_N is a number")
-	}
+	n := labtest.Rounds(t, 1)
+	dir, short := os.Getenv("RMQ_RESULTS"), false
 	if dir == "" {
 		dir, short = t.TempDir(), os.Getenv("RMQ_CELLS") == ""
 	}
@@ -164,8 +160,8 @@ func TestMatrix(t *testing.T) {
 				continue
 			}
 			t.Run(spec.ID+"/"+mode, func(t *testing.T) {
-				if why := drive.Missing(); spec.Play.Drive && why != "" {
-					t.Skip(why)
+				if spec.Play.Drive {
+					labtest.Needs(t, labtest.Need{What: "root and /dev/fuse", Missing: drive.Missing})
 				}
 				playCell(t, spec, mode, dir, n, short)
 			})
@@ -186,13 +182,12 @@ func playCell(t *testing.T, spec *fault.Spec, mode, dir string, n int, short boo
 		if short {
 			key = shortKey
 		}
-		if text := os.Getenv("RMQ_KEY"); text != "" && res.Runs == 0 {
-			key, err = strconv.ParseUint(text, 10, 64)
-			require.NoError(t, err, "RMQ_KEY is a number")
+		if res.Runs == 0 {
+			key = labtest.SeedOr(t, key)
 		}
 		run := fault.Run{Key: key, Started: time.Now().UTC().Truncate(time.Second)}
 		t.Run(fmt.Sprint("key=", key), func(t *testing.T) {
-			t.Logf("again: RMQ_CELLS=%s RMQ_MODES=%s RMQ_KEY=%d make robust-cell", spec.ID, mode, key)
+			t.Logf("again: make suite NAME=matrix CELLS=%s MODES=%s SEED=%d", spec.ID, mode, key)
 			x := newTrial(t, mode, spec.Play, &run)
 			x.spec = spec
 			t.Cleanup(func() {

@@ -307,10 +307,7 @@ func (x *mix) blows() map[string]func() {
 		time.Sleep(d) // how long it is frozen
 		n.signal(x.trial, syscall.SIGCONT)
 	}
-	freezes := 10000
-	if text := os.Getenv("RMQ_FREEZE"); text != "" {
-		freezes, _ = strconv.Atoi(text)
-	}
+	const freezes = 10000 // ms at most
 	all := map[string]func(){
 		"the leader is frozen":    func() { freeze(x.awaitLeader(), long(freezes)) },
 		"the name server is gone": func() { freeze(x.c.namesrvs[0], long(5000)) },
@@ -369,15 +366,9 @@ func (x *mix) blows() map[string]func() {
 // TestDrillMix proves that messages of every kind keep their promises while one fault follows the other: transactions, timed and delayed
 // messages, ordered consumers, retries and dead letters, filters, batches, requests and offsets.
 //
-// By environment: RMQ_MODES, the columns; RMQ_KEY, a seed; RMQ_ROUNDS, how many faults; RMQ_FAULT, only those with that in their name;
-// RMQ_FREEZE, for how many milliseconds a node is frozen at most.
+// By environment: RMQ_MODES, the columns; RMQ_SEED, a seed; RMQ_ROUNDS, how many faults; RMQ_CELLS, only those with that in their name.
 func TestDrillMix(t *testing.T) {
-	seed := uint64(time.Now().UnixNano() % 1e9)
-	if text := os.Getenv("RMQ_KEY"); text != "" {
-		var err error
-		seed, err = strconv.ParseUint(text, 10, 64)
-		require.NoError(t, err, "RMQ_KEY is a number")
-	}
+	seed := labtest.Seed(t)
 	for _, mode := range strings.Split(cmp.Or(os.Getenv("RMQ_MODES"), "nA,sA,rA"), ",") {
 		t.Run(fmt.Sprintf("%s/seed=%d", mode, seed), func(t *testing.T) {
 			run := fault.Run{Key: seed}
@@ -404,7 +395,7 @@ func (x *mix) live() {
 	x.consume()
 	x.produce()
 	blows := x.blows()
-	names := slices.DeleteFunc(slices.Sorted(maps.Keys(blows)), func(name string) bool { return !strings.Contains(name, os.Getenv("RMQ_FAULT")) })
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(blows)), func(name string) bool { return !strings.Contains(name, os.Getenv("RMQ_CELLS")) })
 	for range rounds(x) {
 		time.Sleep(time.Duration(500+x.rnd.IntN(2500)) * time.Millisecond) // the load goes on
 		name := names[x.rnd.IntN(len(names))]

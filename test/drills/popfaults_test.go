@@ -73,9 +73,7 @@ func transferring(t *testing.T, flags ...string) (*succession, func(*node)) {
 // cutting keeps the stores of one broker, or of a group, on drives that lose power together.
 func cutting(raft bool) func(*testing.T, ...string) (*succession, func(*node)) {
 	return func(t *testing.T, flags ...string) (*succession, func(*node)) {
-		if why := drive.Missing(); why != "" {
-			t.Skip(why)
-		}
+		labtest.Needs(t, labtest.Need{What: "root and /dev/fuse", Missing: drive.Missing})
 		c := newCluster(t, 1, nil)
 		if raft {
 			group(t, c, 0, "conf/dledger/broker-n0.conf", "conf/dledger/broker-n1.conf", "conf/dledger/broker-n2.conf")

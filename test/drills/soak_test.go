@@ -69,9 +69,6 @@ type soak struct {
 	steps []string
 }
 
-// Of a soak: how long it goes on; without it a short form is played, with these seeds.
-const soakFor = "RMQ_SOAK"
-
 var shortSoak = []struct {
 	mode  string
 	seed  uint64
@@ -83,27 +80,24 @@ var shortSoak = []struct {
 // order. What was acknowledged and has not expired is read back by its queue offset from the node that leads; a queue
 // offset never means two messages; every node comes back by itself; in the end all nodes are equal and take messages.
 //
-// By environment: RMQ_SOAK=30m, how long; RMQ_MODES=nA,rS, the columns; RMQ_KEY=SEED plays one cluster again; RMQ_FAULT=sync,
+// By environment: RMQ_ROUNDS, the clusters; RMQ_MODES=nA,rS, the columns; RMQ_SEED plays one cluster again; RMQ_CELLS=sync,
 // only faults with that in their name; RMQ_RESULTS, the directory that results are added to.
 func TestSoak(t *testing.T) {
-	if text := os.Getenv("RMQ_KEY"); text != "" {
-		seed, err := strconv.ParseUint(text, 10, 64)
-		require.NoError(t, err, "RMQ_KEY is a number")
+	if os.Getenv("RMQ_SEED") != "" {
+		seed := labtest.Seed(t)
 		for _, mode := range soakModes(t) {
 			soakOnce(t, mode, seed, 0)
 		}
 		return
 	}
-	if os.Getenv(soakFor) == "" {
+	if !labtest.Full() {
 		for _, s := range shortSoak {
 			soakOnce(t, s.mode, s.seed, s.blows)
 		}
 		return
 	}
-	patience, err := time.ParseDuration(os.Getenv(soakFor))
-	require.NoError(t, err, "RMQ_SOAK is a duration, like 30m")
 	modes := soakModes(t)
-	for end, i := time.Now().Add(patience), 0; time.Now().Before(end); i++ {
+	for i := range labtest.Rounds(t, 32) {
 		soakOnce(t, modes[i%len(modes)], rand.Uint64N(1e9), 0)
 	}
 }
@@ -130,7 +124,7 @@ func soakOnce(t *testing.T, mode string, seed uint64, many int) {
 			run.Seconds = time.Since(run.Started).Round(time.Millisecond).Seconds()
 			if t.Failed() {
 				run.Why = append(run.Why, fmt.Sprintf("steps: %s", strings.Join(x.steps, "; ")))
-				t.Logf("seed %d, steps:\n  %s\nagain: RMQ_MODES=%s RMQ_KEY=%d make soak\nkept: %s", seed, strings.Join(x.steps, "\n  "), mode, seed, keepFailed(t, home, mode, seed))
+				t.Logf("seed %d, steps:\n  %s\nagain: make suite NAME=soak MODES=%s SEED=%d\nkept: %s", seed, strings.Join(x.steps, "\n  "), mode, seed, keepFailed(t, home, mode, seed))
 			}
 			if dir := os.Getenv("RMQ_RESULTS"); dir != "" {
 				results, err := fault.Load(dir)
@@ -176,11 +170,11 @@ func (x *soak) live(many int) {
 		"--flush-consume-queue-thorough-interval="+checkpoints, delays)
 	var may []blow
 	for _, b := range blows {
-		if strings.Contains(b.modes, x.mode[:1]) && strings.Contains(b.name, os.Getenv("RMQ_FAULT")) {
+		if strings.Contains(b.modes, x.mode[:1]) && strings.Contains(b.name, os.Getenv("RMQ_CELLS")) {
 			may = append(may, b)
 		}
 	}
-	require.NotEmpty(x, may, "RMQ_FAULT=%s is part of no fault of %s", os.Getenv("RMQ_FAULT"), x.mode)
+	require.NotEmpty(x, may, "RMQ_CELLS=%s is part of no fault of %s", os.Getenv("RMQ_CELLS"), x.mode)
 	x.step("checkpoints every %s ms", checkpoints)
 	for range many {
 		if x.rnd.IntN(3) > 0 {

@@ -121,8 +121,7 @@ func (a *timed) audit(t *testing.T, cl *client.Client, moment time.Time) (before
 
 // timerKills kills the leader at each step of timed messages: when they are stored, while they move to their topic, and when all have moved.
 func timerKills(t *testing.T, s *succession) {
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := labtest.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 1))
 	labtest.Eventually(t, time.Minute, "the topic is made", func() bool { return tryCreateTopic(t, s.cl, s.leader(), "Timed", 4) == nil })
 	p, err := s.cl.NewProducer(client.ProducerOptions{Group: "Timers", Timeout: 20 * time.Second})

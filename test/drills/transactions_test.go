@@ -40,8 +40,7 @@ type bookkeeping struct {
 
 func newBookkeeping(t testing.TB, cl *client.Client, topic string) *bookkeeping {
 	t.Helper()
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("seed %d", seed)
+	seed := labtest.Seed(t)
 	b := &bookkeeping{cl: cl, topic: topic, rnd: rand.New(rand.NewPCG(seed, 1)), decided: map[string]client.Outcome{}, ops: map[string]time.Time{}}
 	p, err := cl.NewProducer(client.ProducerOptions{Group: "books", Retries: -1, CheckTransaction: client.CheckFunc(func(_ context.Context, m *client.MessageExt) client.Outcome {
 		return b.decide(string(m.Body), client.Rollback) // its producer has not heard that it is stored

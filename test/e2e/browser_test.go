@@ -17,6 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/internal/run"
 )
 
@@ -39,19 +40,8 @@ type answer struct {
 	Error  *struct{ Message string }
 }
 
-// startBrowser skips the test where there is no Chromium, except under make ci.
 func startBrowser(t *testing.T) *browser {
 	t.Helper()
-	program := os.Getenv("CHROMIUM")
-	for _, name := range []string{"chromium", "chromium-browser", "google-chrome"} {
-		if found, err := exec.LookPath(name); err == nil && program == "" {
-			program = found
-		}
-	}
-	if program == "" {
-		require.Empty(t, os.Getenv("RMQ_NEEDS_BROWSER"), "no Chromium: install it (apt install chromium), or put its path into CHROMIUM")
-		t.Skip("no Chromium: put chromium on PATH, or its path into CHROMIUM, to test the console in a browser")
-	}
 	args := []string{
 		"--headless", "--remote-debugging-pipe", "--user-data-dir=" + t.TempDir(), "--disable-gpu", "--disable-quic", "--no-first-run",
 		"--disable-background-networking", "--disable-component-update", "--disable-sync", "--hide-scrollbars",
@@ -63,7 +53,7 @@ func startBrowser(t *testing.T) *browser {
 	require.NoError(t, err)
 	ourIn, theirOut, err := os.Pipe()
 	require.NoError(t, err)
-	cmd := exec.Command(program, args...)
+	cmd := exec.Command(labtest.Chromium(), args...)
 	cmd.ExtraFiles = []*os.File{theirIn, theirOut}
 	require.NoError(t, cmd.Start())
 	require.NoError(t, theirIn.Close())

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/remoting/protocol"
 )
 
@@ -15,6 +16,7 @@ import (
 // a request to elsewhere or anything wider than the window; that times are those of the browser's zone; and that one action of each page
 // is done in the cluster. RMQ_PICTURES=DIR keeps pictures.
 func TestConsoleInBrowser(t *testing.T) {
+	labtest.Needs(t, labtest.Tool(labtest.Chromium()))
 	b := startBrowser(t)
 	c, grpc := startWithGRPC(t, "broker-a", "broker-b")
 	v := c.visit()
@@ -119,6 +121,7 @@ func TestConsoleInBrowser(t *testing.T) {
 // Proves in Chromium that two teams log in one after the other, and that each sees and changes only its own; that an open page looks
 // old while the cluster does not respond; and that it ends with its user's rights.
 func TestConsoleTeamsInBrowser(t *testing.T) {
+	labtest.Needs(t, labtest.Tool(labtest.Chromium()))
 	b := startBrowser(t)
 	c := startTeams(t)
 	v := c.console(withSecret)

@@ -14,9 +14,7 @@ import (
 // Proves that README's main command works with the real programs, outside the checkout: it starts a raft group, loads
 // it, reads every message back and writes its report. No figure is judged.
 func TestMainCommand(t *testing.T) {
-	if testing.Short() {
-		t.Skip("builds all programs")
-	}
+	labtest.Long(t)
 	dir := t.TempDir()
 	require.NoError(t, labtest.Programs(t.Context(), filepath.Join(dir, "bin")))
 

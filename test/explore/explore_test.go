@@ -14,37 +14,37 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/crashtest"
 	"rmq/internal/lab/fault"
+	"rmq/internal/lab/labtest"
 )
 
 // TestExplore proves that acked messages are there, as often as their mode allows and never early, that no table speaks of what the log
-// lacks, and that every node comes back, whatever happens in whatever order. RMQ_EXPLORE=60m goes on for that long, RMQ_STORY plays one.
-// RMQ_SWITCHES=failover takes all settings that begin so.
+// lacks, and that every node comes back, whatever happens in whatever order. RMQ_ROUNDS are the stories of each setting, RMQ_CELLS plays one.
+// RMQ_MODES=failover takes all settings that begin so.
 func TestExplore(t *testing.T) {
-	if text := os.Getenv("RMQ_STORY"); text != "" {
+	if text := os.Getenv("RMQ_CELLS"); text != "" {
 		s, err := parseStory(text)
 		require.NoError(t, err)
 		log, err := s.again(t)
 		require.NoError(t, err, log)
 		return
 	}
-	seed := crashtest.Seed(t)
+	seed := labtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	rows := pairwise(rand.New(rand.NewPCG(0, 0)))
-	if only := os.Getenv("RMQ_SWITCHES"); only != "" {
+	if only := os.Getenv("RMQ_MODES"); only != "" {
 		rows = slices.DeleteFunc(allSwitches(), func(s switches) bool { return !strings.HasPrefix(s.String(), only) })
-		require.NotEmpty(t, rows, "RMQ_SWITCHES is %q: use a prefix such as failover+sync", only)
+		require.NotEmpty(t, rows, "RMQ_MODES is %q: use a prefix such as failover+sync", only)
 	}
 	first, n := share(t)
 	a := &atlas{played: map[step]int{}, refused: map[step]string{}}
 	for i := first; i < len(rows); i += n {
 		a.rows = append(a.rows, rows[i])
 	}
-	long, _ := time.ParseDuration(os.Getenv("RMQ_EXPLORE"))
+	stories := labtest.Rounds(t, 1) * len(a.rows)
 	const most = 10 // failures
 	x := &fault.Exploration{Builds: []string{fault.Build(t.Context())}, Rows: len(a.rows)}
-	for began := time.Now(); len(x.Red) < most && (time.Since(began) < long || x.Stories < len(a.rows)); x.Seconds = time.Since(began).Seconds() {
+	for began := time.Now(); len(x.Red) < most && x.Stories < stories; x.Seconds = time.Since(began).Seconds() {
 		row := x.Stories % len(a.rows)
 		s := story{set: a.rows[row], seed: rng.Uint64()}
 		took, log, err := play(t, s, a.choose(row, rng, 12, &s.events))
@@ -54,7 +54,7 @@ func TestExplore(t *testing.T) {
 		if err != nil {
 			t.Logf("%v\n%v", s, err)
 			s, log, err = s.shrink(t, log, err)
-			t.Errorf("%s\nRMQ_STORY='%v'\n%v", log, s, err)
+			t.Errorf("%s\nmake suite NAME=explore CELLS='%v'\n%v", log, s, err)
 			x.Red = append(x.Red, fmt.Sprintf("`%v`: %v", s, err))
 		}
 	}

@@ -27,6 +27,7 @@ func load(t *testing.T, dir string) *results.Run {
 }
 
 func TestOverSSH(t *testing.T) {
+	labtest.Needs(t, labtest.Root, labtest.Tool("ip"), labtest.Tool("nsenter"), labtest.Tool("ssh"), labtest.Tool("/usr/sbin/sshd"))
 	n := newNetwork(t, "a", "b", "c", "d", "e")
 	all := []string{"--hosts=a,b,c=10.40.0.4", "--load-hosts=d,e"}
 	sub := func(name string, test func(*testing.T, *network)) {
@@ -104,7 +105,7 @@ func TestOverSSH(t *testing.T) {
 
 // Proves that the link lies between the replicas and nowhere else, and that its delay and its limit hold.
 func TestLink(t *testing.T) {
-	needs(t)
+	labtest.Needs(t, labtest.Root)
 	measure := func(flags ...string) *results.Run {
 		out := filepath.Join(t.TempDir(), "run")
 		usual := []string{"run", "--reps=1", "--duration=1s", "--warmup=300ms", "--settle=0s", "--segment=16MiB", "--no-probe", "--rate=max", "--out=" + out}
@@ -113,7 +114,7 @@ func TestLink(t *testing.T) {
 		return load(t, out)
 	}
 	if _, err := os.Stat("/dev/net/tun"); err != nil {
-		lacks(t, "/dev/net/tun")
+		t.Fatal("it needs /dev/net/tun")
 	}
 
 	run := measure("--repl=none,async,sync,raft", "--link-delay=50ms", "--producers=4")

@@ -33,25 +33,6 @@ type network struct {
 	machines map[string]*cluster.Process // their sshd
 }
 
-func needs(t *testing.T, tools ...string) {
-	t.Helper()
-	for _, tool := range tools {
-		if _, err := exec.LookPath(tool); err != nil {
-			lacks(t, tool+": run make hosts-test")
-		}
-	}
-	if out, err := exec.CommandContext(t.Context(), "unshare", "--net", "--mount", "true").CombinedOutput(); err != nil {
-		lacks(t, "root and network namespaces: "+string(out))
-	}
-}
-
-// lacks skips a test that cannot run here, and fails it if all were asked for.
-func lacks(t *testing.T, what string) {
-	t.Helper()
-	require.Empty(t, os.Getenv("RMQ_HOSTS"), "it needs %s", what)
-	t.Skip("it needs " + what)
-}
-
 func (n *network) must(args ...string) {
 	n.Helper()
 	out, err := exec.CommandContext(n.Context(), args[0], args[1:]...).CombinedOutput()
@@ -85,7 +66,6 @@ func (n *network) write(name, text string) {
 
 // newNetwork starts machines with an sshd each, an empty home, and a login that prints something.
 func newNetwork(t *testing.T, names ...string) *network {
-	needs(t, "ip", "nsenter", "ssh", "/usr/sbin/sshd")
 	n := &network{T: t, dir: t.TempDir(), machines: map[string]*cluster.Process{}}
 	for _, key := range []string{"host", "user"} {
 		n.must("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", filepath.Join(n.dir, key))

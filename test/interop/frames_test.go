@@ -22,7 +22,7 @@ import (
 func javaClient(t *testing.T, line, verb string, lines []string) []string {
 	dir := filepath.Join("frames", "target", line)
 	libs, err := os.ReadFile(filepath.Join(dir, "classpath"))
-	require.NoError(t, err, "run make interop-frames, which builds the classes")
+	require.NoError(t, err, "run make suite NAME=interop-store, which builds the classes")
 	cmd := exec.CommandContext(t.Context(), "java", "-cp", filepath.Join(dir, "classes")+":"+strings.TrimSpace(string(libs)), "frames.Main", verb)
 	cmd.Stdin = strings.NewReader(strings.Join(lines, "\n") + "\n")
 	var diagnosis bytes.Buffer

@@ -11,13 +11,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/test/compat"
 )
 
@@ -42,7 +42,7 @@ var (
 	longIndex = sizes{Segment: 64 << 10, QueueFile: 2000, Slots: 500, Entries: 4000}
 )
 
-func long() bool { return os.Getenv("RMQ_INTEROP_LONG") != "" }
+func long() bool { return labtest.Full() }
 
 // pick is the size of a thing in the short form that CI runs, and in the long one.
 func pick(short, longer int) int {
@@ -65,7 +65,7 @@ func (l line) command(t *testing.T, dir string, s sizes, args ...string) *exec.C
 	target, err := filepath.Abs(filepath.Join("java", "target", string(l)))
 	require.NoError(t, err)
 	path, err := os.ReadFile(filepath.Join(target, "classpath"))
-	require.NoError(t, err, "run `make interop-store`, which builds the harness")
+	require.NoError(t, err, "run `make suite NAME=interop-store`, which builds the harness")
 	argv := []string{
 		"-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dfile.encoding=UTF-8", "-Duser.home=" + t.TempDir(),
 		"--add-opens", "java.base/java.nio=ALL-UNNAMED", "--add-opens", "java.base/sun.nio.ch=ALL-UNNAMED",
@@ -161,12 +161,5 @@ func emptyFile(t *testing.T, dir string) (name string) {
 
 func seed(t *testing.T) int64 {
 	t.Helper()
-	s := time.Now().UnixNano() & 0xffff
-	if v := os.Getenv("RMQ_INTEROP_SEED"); v != "" {
-		n, err := strconv.ParseInt(v, 10, 64)
-		require.NoError(t, err)
-		s = n
-	}
-	t.Logf("RMQ_INTEROP_SEED=%d", s)
-	return s
+	return int64(labtest.Seed(t) & 0xffff)
 }

@@ -1,57 +1,62 @@
-# Included by the Makefile at the top. Builds the Java harness once per change of its sources
-# (Maven fetches rocketmq-store and what it needs from Maven Central into ~/.m2) and exchanges
-# store directories with it. Without Java or Maven it says so, loudly, and succeeds.
+# Included by the Makefile. Builds the Java harnesses once per change of their sources, and fetches the clients of other languages.
 
-INTEROP_JAVA := test/interop/java
-INTEROP_SOURCES := $(INTEROP_JAVA)/pom.xml $(wildcard $(INTEROP_JAVA)/src/main/java/*/*.java)
 INTEROP_MVN ?= MAVEN_OPTS='-XX:TieredStopAtLevel=1 -XX:+UseSerialGC' mvn -q -B # half the work: each run is short
 
-.PHONY: interop-store interop-store-long interop-goldens
+STORE_JAVA  := test/interop/java
+FRAMES_JAVA := test/interop/frames
+WIRE_JAVA   := test/interop/wire/java
+WIRE_FIVE   := test/interop/wire/five
 
-interop-store: ## exchange store directories and frames with the classes of Apache 4.9 and 5.3 (needs Java and Maven)
-	@if command -v java >/dev/null && command -v javac >/dev/null && command -v mvn >/dev/null; then \
-		$(MAKE) --no-print-directory $(INTEROP_JAVA)/target/store49/classpath $(INTEROP_JAVA)/target/store53/classpath $(FRAMES_CLASSPATHS) && \
-		echo go test -tags interop -count=1 -timeout 15m $(INTEROP_FLAGS) ./test/interop $(INTEROP_ARGS) && \
-		go test -tags interop -count=1 -timeout 15m $(INTEROP_FLAGS) ./test/interop $(INTEROP_ARGS); \
-	else \
-		echo "************************************************************************"; \
-		echo "* interop-store: SKIPPED. No JDK with Maven on PATH, so NOTHING was      "; \
-		echo "* exchanged with the Apache store. Install a JDK (11 or later) and Maven."; \
-		echo "************************************************************************"; \
-	fi
+STORE_CLASSES  := $(STORE_JAVA)/target/store49/classpath $(STORE_JAVA)/target/store53/classpath
+FRAMES_CLASSES := $(FRAMES_JAVA)/target/frames49/classpath $(FRAMES_JAVA)/target/frames53/classpath
+JAVA_CLIENTS   := $(WIRE_JAVA)/target/client49/classpath $(WIRE_JAVA)/target/client54/classpath
+JAVA_SERVERS   := $(WIRE_JAVA)/target/server49/classpath $(WIRE_JAVA)/target/server54/classpath
+# The official clients of RocketMQ 5. It takes minutes to compile the one in Rust.
+FIVE_CLIENTS   := $(addprefix $(WIRE_FIVE)/target/,java python node $(if $(SHORT),,rust))
 
-interop-store-long: ## the same with more rounds and seeds
-	RMQ_INTEROP_LONG=1 $(MAKE) --no-print-directory interop-store
+java-sources = $(1)/pom.xml $(wildcard $(1)/src/main/java/*/*.java)
+define package-java
+	@command -v javac >/dev/null && command -v mvn >/dev/null || { echo "make: this needs a JDK (11 or later) and Maven: run make tools"; exit 1; }
+	cd $(<D) && $(INTEROP_MVN) -P $* package
+	@touch $@
+endef
 
-interop-goldens: ## let Apache write the sample directories of test/compat anew
-	$(MAKE) --no-print-directory interop-store INTEROP_FLAGS='-run TestGoldens' INTEROP_ARGS=-regenerate
+$(STORE_JAVA)/target/%/classpath: $(call java-sources,$(STORE_JAVA))
+	$(package-java)
 
-$(INTEROP_JAVA)/target/%/classpath: $(INTEROP_SOURCES)
-	cd $(INTEROP_JAVA) && $(INTEROP_MVN) -P $* package
+$(FRAMES_JAVA)/target/%/classpath: $(call java-sources,$(FRAMES_JAVA))
+	$(package-java)
+
+$(WIRE_JAVA)/target/%/classpath: $(call java-sources,$(WIRE_JAVA))
+	$(package-java)
+
+# Apache publishes a build of its C++ client for amd64 with its Python client.
+$(WIRE_JAVA)/target/cpp:
+	python3 -m pip install -q --no-deps --target $@ rocketmq-client-python==0.5.0rc2 || echo "interop: the C++ client is LEFT OUT: it needs python3 with pip, on amd64"
+
+$(WIRE_FIVE)/target/java: $(WIRE_FIVE)/pom.xml
+	cd $(WIRE_FIVE) && $(INTEROP_MVN) dependency:copy-dependencies -DoutputDirectory=target/java
 	@touch $@
 
-FRAMES_JAVA := test/interop/frames
-FRAMES_SOURCES := $(FRAMES_JAVA)/pom.xml $(wildcard $(FRAMES_JAVA)/src/main/java/*/*.java)
-FRAMES_CLASSPATHS := $(FRAMES_JAVA)/target/frames49/classpath $(FRAMES_JAVA)/target/frames53/classpath
+$(WIRE_FIVE)/target/python:
+	python3 -m pip install -q --target $@ rocketmq-python-client==5.1.2 || echo "interop: the Python client of RocketMQ 5 is LEFT OUT: it needs python3 with pip"
 
-.PHONY: interop-frames interop-frames-goldens
+$(WIRE_FIVE)/target/node:
+	npm install --silent --no-fund --no-audit --prefix $@ rocketmq-client-nodejs@1.0.8 || echo "interop: the Node client of RocketMQ 5 is LEFT OUT: it needs npm"
 
-interop-frames: ## let the classes of the Java client 4.9 and 5.3 decode our frames (needs Java and Maven)
-	@if command -v java >/dev/null && command -v javac >/dev/null && command -v mvn >/dev/null; then \
-		$(MAKE) --no-print-directory $(FRAMES_CLASSPATHS) && \
-		echo go test -tags interop -count=1 -timeout 5m -run TestFrames ./test/interop && \
-		go test -tags interop -count=1 -timeout 5m -run TestFrames ./test/interop; \
-	else \
-		echo "************************************************************************"; \
-		echo "* interop-frames: SKIPPED. No JDK with Maven on PATH, so NOTHING was     "; \
-		echo "* decoded by the Java client. Install a JDK (11 or later) and Maven.     "; \
-		echo "************************************************************************"; \
-	fi
+$(WIRE_FIVE)/target/rust: $(WIRE_FIVE)/client.rs $(WIRE_FIVE)/Cargo.toml
+	cd $(WIRE_FIVE) && cargo build --quiet --target-dir target/cargo && install -D target/cargo/debug/client target/rust/client || \
+		echo "interop: the Rust client of RocketMQ 5 is LEFT OUT: it needs cargo"
+	@test ! -d $@ || touch $@
 
-interop-frames-goldens: $(FRAMES_CLASSPATHS) ## let the Java client write the sample frames of test/compat anew
+.PHONY: interop-goldens interop-ha-goldens interop-frames-goldens
+
+interop-goldens: # let Apache write the sample directories of test/compat anew
+	$(MAKE) suite NAME=interop-store SHORT=1 ARGS='-run TestGoldens -regenerate'
+
+interop-ha-goldens: # let Apache's master and slave speak anew for the samples of replication/ha
+	$(MAKE) suite NAME=interop ARGS='-run TestApachePair -regenerate'
+
+interop-frames-goldens: $(FRAMES_CLASSES) # let the Java client write the sample frames of test/compat anew
 	java -cp $(FRAMES_JAVA)/target/frames49/classes:$$(cat $(FRAMES_JAVA)/target/frames49/classpath) frames.Main encode > test/compat/testdata/wire/client-4.9.8.jsonl
 	java -cp $(FRAMES_JAVA)/target/frames53/classes:$$(cat $(FRAMES_JAVA)/target/frames53/classpath) frames.Main encode > test/compat/testdata/wire/client-5.3.3.jsonl
-
-$(FRAMES_JAVA)/target/%/classpath: $(FRAMES_SOURCES)
-	cd $(FRAMES_JAVA) && $(INTEROP_MVN) -P $* package
-	@touch $@

@@ -1,4 +1,4 @@
-// Package k8s tests the Helm chart: rendered (make chart-test), and on a real Kubernetes under load (make k8s-test).
+// Package k8s tests the Helm chart: rendered (make suite NAME=chart), and on a real Kubernetes under load (make k8s-test).
 //
 // The scripts in cluster start Kubernetes with three nodes on one machine, without Docker and without a way out. Each node
 // has 12 local volumes, DNS keeps answers for 30 s, and nothing can be pulled. All nodes share the cores and the disk of

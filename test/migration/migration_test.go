@@ -14,6 +14,7 @@ import (
 
 	"rmq/engine"
 	"rmq/engine/storetool"
+	"rmq/internal/lab/labtest"
 	"rmq/replication/raftlog"
 )
 
@@ -76,6 +77,7 @@ func (e *Expected) expire(t *testing.T, dir string) int64 {
 // Proves that each kind of Apache's stores becomes a raft group that finishes all its work once, with the same queue
 // offsets although retention has removed the beginning, and that the source stays as it is.
 func TestConvertRecorded(t *testing.T) {
+	labtest.Long(t)
 	for _, name := range []string{"4.9-plain", "4.9-dledger", "5.5-plain", "5.5-dledger", "5.5-controller"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -35,6 +35,7 @@ func run(t *testing.T, dir, name string, args ...string) (string, error) {
 // Proves that a short program in another module gives a broker with a fifth mode, which the unchanged tools measure,
 // report on and look after.
 func TestFifthMode(t *testing.T) {
+	labtest.Long(t)
 	source, err := os.ReadFile(filepath.Join(example, "chain.go"))
 	require.NoError(t, err)
 	require.Less(t, strings.Count(string(source), "\n"), 300)

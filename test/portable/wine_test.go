@@ -159,6 +159,7 @@ func connect(t *testing.T, servers string) (c *client.Client, master string) {
 
 // Proves that the programs for Windows keep acknowledged messages through a kill and a clean stop, alone and as a raft group.
 func TestWine(t *testing.T) {
+	labtest.Needs(t, labtest.Tool("wine"), labtest.Tool("x86_64-w64-mingw32-ld"))
 	installed := install(t)
 	start := func(t *testing.T) (windows, string) {
 		t.Helper()

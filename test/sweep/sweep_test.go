@@ -15,7 +15,6 @@ import (
 	"runtime"
 	"runtime/debug"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"testing/cryptotest"
@@ -24,7 +23,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/crashtest"
+	"rmq/internal/lab/labtest"
 )
 
 // calls are the ways to read. The scenarios must use each.
@@ -46,14 +45,13 @@ func (c cell) String() string { return c.scenario.name + "," + c.fault.String() 
 
 // TestSweep proves that every acknowledged message is delivered after the failure of any read that precedes a final act.
 //
-// RMQ_CELLS=SCENARIO,FAULT selects cells by two regular expressions. RMQ_SAMPLE=N runs N of them, beside the pinned ones.
+// RMQ_CELLS=SCENARIO,FAULT selects cells by two regular expressions. RMQ_ROUNDS=N runs N of them, beside the pinned ones.
 func TestSweep(t *testing.T) {
-	seed := crashtest.Seed(t)
+	seed := labtest.Seed(t)
 	// With one processor the goroutines of one virtual instant nearly always run in the same order.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
-	sample, err := strconv.Atoi(cmp.Or(os.Getenv("RMQ_SAMPLE"), strconv.Itoa(math.MaxInt)))
-	require.NoError(t, err, "RMQ_SAMPLE")
+	sample := labtest.Rounds(t, math.MaxInt)
 
 	all := selectCells(t, seed, os.Getenv("RMQ_CELLS"))
 	var pinned, rest []cell
@@ -76,7 +74,7 @@ func TestSweep(t *testing.T) {
 			switch {
 			case err != nil:
 				failed++
-				t.Errorf("%v\nread by %s\nmake sweep SEED=%d CELLS=%v", err, c.stack, seed, c)
+				t.Errorf("%v\nread by %s\nmake suite NAME=sweep SEED=%d CELLS=%v", err, c.stack, seed, c)
 			case w.in.hits == 0:
 				missed++
 				require.False(t, c.pinned, "the read did not recur")

@@ -37,7 +37,7 @@ for build; do
 	IFS=/ read -r GOOS GOARCH tags <<-END
 		$build
 	END
-	# The flags are those of make race and make cross, so that nothing is compiled twice.
+	# The flags are those of the suites race and cross, so that nothing is compiled twice.
 	CGO_ENABLED=0
 	case $build in
 	*/race) CGO_ENABLED=1 GOFLAGS="$common -race" ;;
@@ -46,7 +46,7 @@ for build; do
 	esac
 	export GOOS GOARCH GOFLAGS CGO_ENABLED
 
-	# These linters would analyse every dependency again for another system, which takes minutes. make cross vets those.
+	# These linters would analyse every dependency again for another system, which takes minutes. The suite cross vets those.
 	skip=
 	[ "$GOOS" = linux ] || skip=--disable=govet,staticcheck,nilerr,noctx,unparam
 

@@ -43,7 +43,7 @@ func the(t *testing.T, pattern string) string {
 	found, err := filepath.Glob(filepath.Join(dist, pattern))
 	must(t, err)
 	if len(found) != 1 {
-		t.Fatalf("%s: found %v, want one: run make package-test", pattern, found)
+		t.Fatalf("%s: found %v, want one: run make suite NAME=packages", pattern, found)
 	}
 	return found[0]
 }

@@ -14,6 +14,7 @@ import (
 	"rmq/bench"
 	"rmq/bench/driver/embedded"
 	"rmq/engine"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/results"
 )
@@ -47,6 +48,7 @@ func cellOf(flush, write string) results.Cell {
 // Shows for every flush and write mode that a run over real files, rolls included, reads back
 // exactly what was acknowledged, by queue offset and by scan, and leaves nothing on the disk.
 func TestEmbeddedRun(t *testing.T) {
+	labtest.Long(t)
 	var cells []results.Cell
 	for _, flush := range bench.Flushes {
 		for _, write := range bench.Writes {
@@ -87,6 +89,7 @@ func TestEmbeddedRun(t *testing.T) {
 // Shows that a store in which one bit turned behind our back breaks the result, with the number of messages that could
 // not be read back.
 func TestLossIsFound(t *testing.T) {
+	labtest.Long(t)
 	cell := cellOf("async", "pwrite")
 	cell.Rate = "20000"
 	p := smallPlan(t, []results.Cell{cell}, nil)
@@ -114,6 +117,7 @@ func (full) Usage(string) (vfs.Usage, error) {
 // Proves that a disk which is nearly full costs no messages: neither refuses the engine them, nor does retention remove what is to
 // be read back.
 func TestNearlyFullDisk(t *testing.T) {
+	labtest.Long(t)
 	cell := cellOf("async", "pwrite")
 	cell.Rate = "max"
 	st, err := bench.Run(t.Context(), smallPlan(t, []results.Cell{cell}, func(o *engine.Options) {

@@ -6,12 +6,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/bench"
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 )
 
 // Proves that the log alone, fed with ready batches, keeps what it acknowledges on every node, that it is all readable
 // from the queues once the store is opened again, and that other drivers and more topics are refused by name.
 func TestLogOnly(t *testing.T) {
+	labtest.Long(t)
 	var cells []results.Cell
 	for _, repl := range []string{"none", "async", "sync", "raft"} {
 		c := cellOf("async", "pwrite")

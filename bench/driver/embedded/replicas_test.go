@@ -11,12 +11,14 @@ import (
 
 	"rmq/bench"
 	"rmq/engine"
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 )
 
 // Proves for every replication and flush mode that what nodes in one process acknowledge is in the log of the leader,
 // that the replicas hold it too, and that the result says what class it is of and how far the nodes were.
 func TestReplicas(t *testing.T) {
+	labtest.Long(t)
 	var cells []results.Cell
 	for _, flush := range bench.Flushes {
 		for _, repl := range []string{"async", "sync", "raft"} {
@@ -54,6 +56,7 @@ func TestReplicas(t *testing.T) {
 
 // Proves that the audit finds one changed byte in the log of a slave.
 func TestDivergedReplica(t *testing.T) {
+	labtest.Long(t)
 	c := cellOf("async", "pwrite")
 	c.Repl = "sync"
 	c.Rate = "200"

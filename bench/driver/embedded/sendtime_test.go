@@ -7,11 +7,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/bench"
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 )
 
 // Proves that in every mode the parts of a message add up, and that it has exactly the waits of its mode.
 func TestPartsOfEachMode(t *testing.T) {
+	labtest.Long(t)
 	var cells []results.Cell
 	for _, flush := range bench.Flushes {
 		for _, repl := range []string{"none", "async", "sync", "raft"} {

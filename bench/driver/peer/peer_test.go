@@ -20,6 +20,7 @@ import (
 	"rmq/bench/driver/null"
 	"rmq/bench/driver/peer"
 	"rmq/internal/host"
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 )
 
@@ -168,6 +169,7 @@ func TestKilledServer(t *testing.T) {
 // Proves that a server starts once, is frozen while something else is measured, ends with the run, and that what it
 // took is read back.
 func TestServerServesAllBlocks(t *testing.T) {
+	labtest.Long(t)
 	s := &system{}
 	st, err := bench.Run(t.Context(), plan(t, s, "fake", "null"))
 	require.NoError(t, err)
@@ -200,6 +202,7 @@ func TestServerServesAllBlocks(t *testing.T) {
 // Proves that a server which is too large to stay aside is still there when the same setting is measured after its warm-up,
 // and at a rate after full speed: a new one would be cold.
 func TestWarmServerIsMeasured(t *testing.T) {
+	labtest.Long(t)
 	s := &system{}
 	p := plan(t, s, "fake")
 	peer.NoMemoryAside(t)
@@ -312,6 +315,7 @@ func (f *followed) Follow(ctx context.Context, _, _, _ string, queues map[string
 // Proves that each consumer group of a system that can be followed gets everything, a backlog included, also where messages
 // leave their queues, and that a system without consumers says so.
 func TestGroupsOfOthers(t *testing.T) {
+	labtest.Long(t)
 	for _, takes := range []bool{false, true} {
 		s := &followed{system: &system{}, takes: takes}
 		p := plan(t, s.system, "fake")
@@ -395,6 +399,7 @@ func (e early) Connect(ctx context.Context, home, addr string, c results.Cell) (
 // Proves that a server that listens later than it says is asked again, and that one that ends is a row while the others are
 // measured.
 func TestServerThatIsLate(t *testing.T) {
+	labtest.Long(t)
 	refuses := 2
 	p := plan(t, &system{}, "fake", "null")
 	p.Drivers["fake"] = peer.New(early{&system{}, &refuses}, t.TempDir())

@@ -8,11 +8,13 @@ import (
 
 	"rmq/bench"
 	"rmq/bench/driver/wire"
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 )
 
 // Proves that sends resume after a kill under load, by a restart, a promotion or an election, and that nothing is lost.
 func TestKilledLeader(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	for _, repl := range []string{"none", "sync", "raft"} {
 		t.Run(repl, func(t *testing.T) {

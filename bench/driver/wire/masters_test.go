@@ -11,11 +11,13 @@ import (
 
 	"rmq/bench/driver/grpc"
 	"rmq/bench/driver/wire"
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 )
 
 // Proves that one producer and one consumer use both masters with every driver.
 func TestOneClientUsesAllMasters(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	for _, d := range []wire.Driver{{}, {Clients: true}, {GRPC: grpc.Dial}} {
 		t.Run(d.Name(), func(t *testing.T) {

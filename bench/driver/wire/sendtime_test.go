@@ -13,6 +13,7 @@ import (
 	"rmq/bench/driver/wire"
 	"rmq/internal/host"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 )
 
@@ -78,6 +79,7 @@ func (s *stalling) Send(ops []*bench.Op) {
 
 // Proves that a slow replica is named, also through package client, which gets no timings.
 func TestSlowReplicaIsNamed(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	for _, clients := range []bool{false, true} {
 		r := measured(t, briefly(t, slowSlave{wire.Driver{BinDir: programs, Clients: clients}}, "async", "sync", "1000"))[0]
@@ -88,6 +90,7 @@ func TestSlowReplicaIsNamed(t *testing.T) {
 
 // Proves that the queue is named when far more is due than the broker can take.
 func TestFloodIsNamed(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	p := briefly(t, wire.Driver{BinDir: programs}, "async", "none", "5000000")
 	p.Cells[0].SizeBytes = 100
@@ -102,6 +105,7 @@ func TestFloodIsNamed(t *testing.T) {
 
 // Proves that each node of each cell leaves a profile, and that it ends after the measured phase has.
 func TestProfiles(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	leader := filepath.Join(t.TempDir(), "broker.pprof")
 	p := briefly(t, wire.Driver{BinDir: programs, Profile: leader}, "async", "async", "100")

@@ -69,6 +69,7 @@ func measured(t *testing.T, p bench.Plan) []*results.Result {
 // offset and by scan, in order; single messages and batches, both flush modes and header encodings, with
 // consumers in groups that get all of it, also what was there before them.
 func TestBrokerKeepsWhatItAcknowledges(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	p := plan(t, wire.Driver{BinDir: programs},
 		results.Cell{Flush: "async", Topics: 4, Producers: 3, Window: 16, Consumers: 2, Extra: map[string]string{
@@ -101,6 +102,7 @@ func TestBrokerKeepsWhatItAcknowledges(t *testing.T) {
 // Proves that one audit finds the messages of several loads in order, with other workers and lanes in each, and also after
 // the kill that spares many queues a clean shutdown.
 func TestLoadsShareBrokers(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	p := plan(t, wire.Driver{BinDir: programs},
 		results.Cell{Flush: "async", Topics: 400, Producers: 1, Window: 1},
@@ -121,6 +123,7 @@ func TestLoadsShareBrokers(t *testing.T) {
 
 // Proves that a backlog is read from the bucket, and that the requests are counted.
 func TestBacklogInBucket(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	const backlog = 96 << 20
 	p := plan(t, wire.Driver{BinDir: programs, BrokerConf: []string{"tieredStoreGroupCommitSize=8M"}},
@@ -139,6 +142,7 @@ func TestBacklogInBucket(t *testing.T) {
 
 // Proves that a broker which is killed after the load comes back with every message, also with a backlog that has left the page cache.
 func TestKilledBroker(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	p := plan(t, wire.Driver{BinDir: programs}, results.Cell{Flush: "sync", Topics: 50, Producers: 2, Window: 16, Consumers: 1, Rate: "max", Extra: map[string]string{
 		bench.FactorBacklog: "256KiB", bench.FactorCache: "dropped",
@@ -157,6 +161,7 @@ func TestKilledBroker(t *testing.T) {
 // Proves that a broker has as many lite topics as the cell, before and after a kill, and all their messages: from batches that the
 // driver encodes, and from clients. The driver fails where their number is another one.
 func TestLiteTopics(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	for _, clients := range []bool{false, true} {
 		cell := results.Cell{Flush: "sync", Topics: 500, Producers: 2, Window: 16, Rate: "max", Extra: map[string]string{bench.FactorTopicKind: bench.TopicsLite}}
@@ -178,6 +183,7 @@ func TestLiteTopics(t *testing.T) {
 // Proves that everything a broker acknowledges to applications is there after its restart: to clients that wait for each answer, to those
 // that put messages together, and on a schedule; and that messages have the tags and keys that were asked for.
 func TestClientsOfApplications(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	p := plan(t, wire.Driver{BinDir: programs, Clients: true},
 		results.Cell{Flush: "async", Topics: 3, Producers: 5, Window: 1, Consumers: 2},
@@ -197,6 +203,7 @@ func TestClientsOfApplications(t *testing.T) {
 // Proves for every replication mode that what real brokers acknowledge is there after their restart, in the log of
 // the leader and byte for byte in the others', and that the result tells lag, bytes and class.
 func TestReplicas(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	p := plan(t, wire.Driver{BinDir: programs},
 		results.Cell{Flush: "async", Topics: 2, Producers: 2, Window: 16, Rate: "max"},
@@ -268,6 +275,7 @@ func (d shaken) received() int {
 // Proves that load and consumers follow a group to its next leader within a part, whether the one before lives or not, that
 // this is told, that what was acknowledged before and after is there, and that consumers get every message that is, once.
 func TestLoadFollowsTheLeader(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	for name, shake := range map[string]func(context.Context, bench.Session) error{"hand over": wire.HandOver, "kill": wire.KillLeader} {
 		t.Run(name, func(t *testing.T) {
@@ -298,6 +306,7 @@ func TestLoadFollowsTheLeader(t *testing.T) {
 
 // Proves that an election while topics are made ends nothing.
 func TestTopicsDuringElection(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	c := bench.Config{Dir: t.TempDir(), Cell: results.Cell{Flush: "async", Repl: "raft", Write: "pwrite", Queues: 1}, Topics: []string{"A", "B"}}
 	s, err := wire.Driver{BinDir: programs}.Open(t.Context(), c)
@@ -310,6 +319,7 @@ func TestTopicsDuringElection(t *testing.T) {
 // Proves that a run against a cluster that is there leaves it as it was, and reads its messages back
 // through the queues alone.
 func TestTarget(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	home := t.TempDir()
 	cl, err := wire.Start(t.Context(), wire.Driver{BinDir: programs}, home, alone)
@@ -334,6 +344,7 @@ func TestTarget(t *testing.T) {
 
 // Proves that the master of a running pair is seen to continue alone.
 func TestTargetAlone(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	cell := results.Cell{Flush: "async", Write: "pwrite", Repl: "sync-failover", Queues: 1}
 	cl, err := wire.Start(t.Context(), wire.Driver{BinDir: programs}, t.TempDir(), wire.SpecOf(cell, 4<<20))
@@ -381,6 +392,7 @@ func TestPromiseOf(t *testing.T) {
 
 // Proves that clusters beside it are stopped while ours is measured, and go on and can be measured afterwards.
 func TestPause(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	cl, err := wire.Start(t.Context(), wire.Driver{BinDir: programs}, t.TempDir(), alone)
 	require.NoError(t, err)
@@ -412,6 +424,7 @@ func states(t *testing.T, pids []int) (all string) {
 
 // Proves that the null server takes messages and that nothing is read back from it.
 func TestNullServer(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	for _, r := range measured(t, plan(t, wire.Driver{Null: true, BinDir: programs}, results.Cell{Flush: "async", Topics: 1, Producers: 2, Window: 8, Rate: "max"})) {
 		require.Nil(t, r.Verify)
@@ -431,6 +444,7 @@ func TestNothingThere(t *testing.T) {
 
 // Proves that a group which is ahead, with messages whose sends failed, does not hide one that is behind.
 func TestEveryGroupCatchesUp(t *testing.T) {
+	labtest.Long(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
 	require.NoError(t, wire.GroupsCaughtUp(ctx, 5, 5, 6))
@@ -440,6 +454,7 @@ func TestEveryGroupCatchesUp(t *testing.T) {
 // Proves that sends over gRPC are stored, and that consumers that pop get every message once, over gRPC and remoting.
 // The broker's own count of unacknowledged messages shows that each way of acknowledging reaches it.
 func TestPopsAndGRPC(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	for _, c := range []struct{ driver, ack string }{
 		{"grpc", ""}, {"grpc", bench.AckBatch}, {"grpc", bench.AckNone}, {"wire", bench.AckBatch}, {"wire", bench.AckNone},

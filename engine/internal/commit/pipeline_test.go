@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/internal/run"
 	"rmq/internal/virtualtime"
 	"rmq/internal/watermark"
@@ -212,8 +213,7 @@ func TestSteps(t *testing.T) {
 
 // Proves that no mix of callers loses a wake-up, which would be a deadlock here, or publishes out of order.
 func TestCallersAtOnce(t *testing.T) {
-	seed := rand.Uint64()
-	t.Log("seed", seed)
+	seed := labtest.Seed(t)
 	for round := range uint64(400) {
 		virtualtime.Test(t, func(t *testing.T) {
 			l := start(t, round%2 == 0, 0)

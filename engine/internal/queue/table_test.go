@@ -25,6 +25,7 @@ import (
 	"rmq/engine/internal/enginetest"
 	"rmq/engine/internal/layout"
 	"rmq/engine/mappedfile"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 )
@@ -542,6 +543,7 @@ func TestQueueJournalDamage(t *testing.T) {
 // queues that, fed with the log from the position where they are trusted, read as if nothing had
 // happened, and that nothing of what the log has lost stays in the files.
 func TestQueuePowerCut(t *testing.T) {
+	labtest.Long(t)
 	ctx := context.Background()
 	for _, direct := range []int{1, 12, 1000} {
 		t.Run(fmt.Sprintf("direct=%d", direct), func(t *testing.T) {

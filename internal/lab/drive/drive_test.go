@@ -14,21 +14,16 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/lab/labtest"
 )
 
 const testBytes = 64 << 20
 
-// need leaves a test out where there can be no drive.
-func need(t *testing.T) {
-	t.Helper()
-	if why := Missing(); why != "" {
-		t.Skip(why)
-	}
-}
+var aDrive = labtest.Need{What: "root and /dev/fuse", Missing: Missing}
 
 func newDrive(t *testing.T, seed uint64) *Drive {
 	t.Helper()
-	need(t)
 	d, err := New(t.TempDir(), testBytes, seed)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, d.Close()) })
@@ -51,7 +46,7 @@ func write(t *testing.T, path, text string, sync bool) {
 // Proves that a file which was synced is there after every cut, that one which was not can be gone, that all calls fail
 // between cut and restore, and that the drive can be written to again.
 func TestCutTakesWhatWasNotSynced(t *testing.T) {
-	need(t)
+	labtest.Needs(t, aDrive)
 	lost := int64(0)
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
@@ -93,7 +88,7 @@ func mounts(t *testing.T, dir string) (n int) {
 
 // Proves that a test which is killed leaves nothing mounted, attached or on disk, also while it writes to the drive.
 func TestKilledUserLeavesNothing(t *testing.T) {
-	need(t)
+	labtest.Needs(t, aDrive)
 	dir := os.Getenv("RMQ_DRIVE_TEST_DIR")
 	if dir != "" { // the process that is killed
 		d, err := New(dir, testBytes, 1)
@@ -120,6 +115,7 @@ func TestKilledUserLeavesNothing(t *testing.T) {
 
 // Proves that a new drive removes what is left of one whose server was killed, and leaves those alone that are in use.
 func TestKilledServerIsCleanedUpAfter(t *testing.T) {
+	labtest.Needs(t, aDrive)
 	other := newDrive(t, 1)
 	write(t, filepath.Join(other.Path(), "file"), "mine", true)
 	dir := t.TempDir()

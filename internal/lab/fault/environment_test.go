@@ -6,10 +6,13 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/lab/labtest"
 )
 
 // A suite resumes after a commit of its results, and starts again after a change of the source.
 func TestRunsBelongToOneBuild(t *testing.T) {
+	labtest.Needs(t, labtest.Tool("git"))
 	t.Chdir(t.TempDir())
 	commit := func(file string) {
 		require.NoError(t, os.WriteFile(file, nil, 0o600))
@@ -24,9 +27,6 @@ func TestRunsBelongToOneBuild(t *testing.T) {
 		r.Add(&Run{})
 		require.NoError(t, all.Save(r))
 		return r.Runs
-	}
-	if _, err := exec.LookPath("git"); err != nil {
-		t.Skip(err)
 	}
 
 	commit("a.go")

@@ -23,7 +23,7 @@ type Exploration struct {
 	// Barred counts the triples that cannot be played, by the reason.
 	Barred map[string]int `json:"barred"`
 	Red    []string       `json:"red,omitempty"` // the shortest stories that fail
-	// Fixed counts the failures whose cause was fixed after the run. Add the story to those of make explore-short, and
+	// Fixed counts the failures whose cause was fixed after the run. Add the story to test/explore/testdata/stories, and
 	// move it here from Red by hand.
 	Fixed int `json:"fixed,omitempty"`
 }

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"net"
 	"os"
@@ -19,8 +20,8 @@ import (
 	"rmq/internal/vfs"
 )
 
-// Main builds our programs into a new directory, whose name it stores in *dir. It then runs the tests of a package,
-// and fails if they leave a goroutine behind. It does not return.
+// Main builds our programs into a new directory, whose name it stores in *dir, for benchmarks and [Long] tests. It then
+// runs the tests of a package, and fails if they leave a goroutine behind. It does not return.
 func Main(m *testing.M, dir *string) {
 	code, err := run(m, dir)
 	if err != nil {
@@ -36,8 +37,11 @@ func run(m *testing.M, dir *string) (code int, err error) {
 	}
 	defer func() { err = errors.Join(err, host.RemoveAll(*dir)) }()
 
-	if err := Programs(context.Background(), *dir); err != nil {
-		return 1, err
+	flag.Parse()
+	if !firstTier() || flag.Lookup("test.bench").Value.String() != "" {
+		if err := Programs(context.Background(), *dir); err != nil {
+			return 1, err
+		}
 	}
 	if code = m.Run(); code == 0 {
 		err = goleak.Find()

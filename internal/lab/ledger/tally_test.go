@@ -5,13 +5,14 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/lab/labtest"
 )
 
 // Proves that the tally finds exactly the planted losses and duplicates, whether deliveries come before or after the
 // acknowledgement, and that it forgets what all groups have.
 func TestTally(t *testing.T) {
-	seed := rand.Uint64()
-	t.Log("seed", seed)
+	seed := labtest.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	const senders, n = 3, 3*4*pageMessages + 77
 	tally := NewTally(senders, 2)

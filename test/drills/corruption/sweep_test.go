@@ -4,7 +4,6 @@ package corruption
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,7 +12,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -23,6 +21,7 @@ import (
 
 	"rmq/bench/probe"
 	"rmq/internal/lab/fault"
+	"rmq/internal/lab/labtest"
 )
 
 // topology is a way to keep the log, with the victims that it has.
@@ -100,8 +99,7 @@ func TestCorruption(t *testing.T) {
 func newSweep(t *testing.T) *sweep {
 	s := &sweep{T: t, work: os.Getenv("RMQ_WORK"), done: map[string]result{}}
 	var err error
-	s.seed, err = strconv.ParseUint(cmp.Or(os.Getenv("RMQ_SEED"), "1"), 10, 64)
-	require.NoError(t, err, "RMQ_SEED is a number")
+	s.seed = labtest.SeedOr(t, 1)
 	s.filter, err = regexp.Compile(os.Getenv("RMQ_CELLS"))
 	require.NoError(t, err, "RMQ_CELLS is a regular expression")
 	s.short = s.work == "" && os.Getenv("RMQ_CELLS") == ""

@@ -1,5 +1,5 @@
 // Package failover tests a master and a slave with automatic failover, as real processes. The tests need the build tag
-// drills: run them with make drills-failover, make failover-faults and make failover-overload.
+// drills: the suites pair, pair-faults and pair-overload run them.
 //
 //	pair_test.go       the processes, and the load on both brokers
 //	history_test.go    what clients saw, and its audit

@@ -166,7 +166,7 @@ func (p *pair) episode(overlapping []fault) {
 	p.awaitAcks("")
 }
 
-// Proves that under RMQ_FAULTS random faults no two masters acknowledge, and nothing acknowledged or delivered is lost.
+// Proves that under RMQ_ROUNDS random faults no two masters acknowledge, and nothing acknowledged or delivered is lost.
 // Sends resume during any single fault, and after all others without an operator.
 func TestRandomFaults(t *testing.T) {
 	const perPair = 50
@@ -174,7 +174,7 @@ func TestRandomFaults(t *testing.T) {
 	for _, f := range faults {
 		deck = append(deck, slices.Repeat([]fault{f}, f.weight)...)
 	}
-	total := int(setting(t, "RMQ_FAULTS", 4))
+	total := labtest.Rounds(t, 4)
 	for first := 0; first < total; first += perPair {
 		t.Run(fmt.Sprint(first/perPair), func(t *testing.T) {
 			t.Parallel()

@@ -3,9 +3,7 @@
 package failover
 
 import (
-	"cmp"
 	"context"
-	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/run"
 	"rmq/remoting"
 	"rmq/replication"
@@ -22,10 +21,9 @@ import (
 	"rmq/test/virtual"
 )
 
-// Proves that a pair keeps its master while producers send more than it can take, for RMQ_OVERLOAD under each flush mode.
+// Proves that a pair keeps its master while producers send more than it can take, for RMQ_ROUNDS minutes a flush mode.
 func TestOverload(t *testing.T) {
-	length, err := time.ParseDuration(cmp.Or(os.Getenv("RMQ_OVERLOAD"), "10s"))
-	require.NoError(t, err, "RMQ_OVERLOAD: use a duration such as 10m")
+	length := time.Duration(labtest.Rounds(t, 10)) * time.Minute
 	for _, flush := range []string{"async", "sync"} {
 		t.Run(flush, func(t *testing.T) {
 			p := start(t, cluster.Spec{Flush: flush, Repl: modes.SyncFailover, SegmentBytes: 64 << 20, Conf: []string{

@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -70,18 +69,10 @@ func faulty(flush string) cluster.Spec {
 }
 
 // setting returns the number in an environment variable, or otherwise.
-func setting(t *testing.T, name string, otherwise uint64) uint64 {
-	t.Helper()
-	n, err := strconv.ParseUint(cmp.Or(os.Getenv(name), fmt.Sprint(otherwise)), 10, 64)
-	require.NoError(t, err, "%s: use a whole number", name)
-	return n
-}
-
 // start returns a pair that is in sync and has the topic.
 func start(t *testing.T, spec cluster.Spec) *pair {
 	t.Helper()
-	seed := setting(t, "RMQ_SEED", rand.Uint64())
-	t.Logf("RMQ_SEED=%d", seed)
+	seed := labtest.Seed(t)
 	p := &pair{t: t, rand: rand.New(rand.NewPCG(seed, 0)), cuts: map[direction]int{}}
 
 	// Automatic creation would hide a lost topic.

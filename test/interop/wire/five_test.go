@@ -237,7 +237,7 @@ func (s *server5) group(t *testing.T, name string, retries int32, ordered bool) 
 }
 
 // TestClientsOf5 proves that the official clients of RocketMQ 5, which speak gRPC, do everything with our broker, whatever their language.
-// RMQ_INTEROP_ONLY names languages and features to run.
+// RMQ_CELLS names languages and features to run.
 func TestClientsOf5(t *testing.T) {
 	beside(t)
 	for name, cmd := range languages(t) {
@@ -292,7 +292,7 @@ func playAll5(t *testing.T, s *server5, name string, cmd *exec.Cmd) {
 	s.topic(t, "Halves", "TRANSACTION")
 	p := converse(t, name, cmd, s.endpoints, "Halves")
 	for _, f := range features5 {
-		if only := os.Getenv("RMQ_INTEROP_ONLY"); only != "" && !strings.Contains(only, f.name) || slices.Contains(append(s.lacks, lacks[name]...), f.name) {
+		if only := os.Getenv("RMQ_CELLS"); only != "" && !strings.Contains(only, f.name) || slices.Contains(append(s.lacks, lacks[name]...), f.name) {
 			continue
 		}
 		t.Run(f.name, func(t *testing.T) {

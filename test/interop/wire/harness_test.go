@@ -215,7 +215,7 @@ func (l line) brokerAt(t *testing.T, port int, conf string) *node {
 	return n
 }
 
-// suite runs the JUnit suite of a client line against a cluster; each of its tests becomes one here. RMQ_INTEROP_ONLY names those to run.
+// suite runs the JUnit suite of a client line against a cluster; each of its tests becomes one here. RMQ_CELLS names those to run.
 func suite(t *testing.T, l line, namesrv string, only ...string) {
 	t.Helper()
 	suiteWith(t, l, nil, namesrv, only...)
@@ -224,7 +224,7 @@ func suite(t *testing.T, l line, namesrv string, only ...string) {
 // suiteWith is suite with system properties for the clients.
 func suiteWith(t *testing.T, l line, props []string, namesrv string, only ...string) {
 	t.Helper()
-	if names := strings.Fields(os.Getenv("RMQ_INTEROP_ONLY")); len(names) > 0 {
+	if names := strings.Fields(os.Getenv("RMQ_CELLS")); len(names) > 0 {
 		only = names
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)

@@ -3,9 +3,7 @@
 package wire
 
 import (
-	"cmp"
 	"math/rand/v2"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -23,12 +21,9 @@ import (
 )
 
 // TestLiteSoak proves that unmodified Java clients make, use and drop sessions while one node of a raft group after the other is killed:
-// every message arrives at its own consumer and in order, and the brokers do not grow. `make lite-soak` runs it.
+// every message arrives at its own consumer and in order, and the brokers do not grow. `make suite NAME=lite-soak` runs it.
 func TestLiteSoak(t *testing.T) {
-	length, err := time.ParseDuration(os.Getenv("RMQ_LITE_SOAK"))
-	if err != nil {
-		t.Skip("make lite-soak runs it")
-	}
+	length := time.Duration(labtest.Rounds(t, 60)) * time.Minute
 	const (
 		seed       = 1
 		killPeriod = 30 * time.Second
@@ -43,7 +38,7 @@ func TestLiteSoak(t *testing.T) {
 	}
 	java := exec.Command("java", "-Xmx512m", "-XX:+UseSerialGC", "-Duser.home="+t.TempDir(), "-Drocketmq.log.level=OFF",
 		"-cp", filepath.Join("five", "target", "java", "*"), filepath.Join("five", "Agents.java"))
-	p := converse(t, "agents", java, strings.Join(endpoints, ";"), "Chats", cmp.Or(os.Getenv("RMQ_LITE_RATE"), "1000"), cmp.Or(os.Getenv("RMQ_LITE_MESSAGES"), "2"))
+	p := converse(t, "agents", java, strings.Join(endpoints, ";"), "Chats", "1000", "2") // sessions a second, and messages of each
 
 	// Node 0 is never killed, so that a leak has time to show. Whichever node leads, it follows the same log.
 	var memory []int64

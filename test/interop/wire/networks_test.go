@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/run"
 )
 
@@ -32,9 +33,7 @@ func inOwnNetwork(t *testing.T) bool {
 	if os.Getenv(ownNetwork) != "" {
 		return true
 	}
-	if out, err := exec.Command("unshare", "--net", "ip", "link", "set", "lo", "up").CombinedOutput(); err != nil {
-		t.Skipf("it needs root, ip and network namespaces: %v: %s", err, out)
-	}
+	labtest.Needs(t, labtest.Root, labtest.Tool("ip"))
 	cmd := exec.CommandContext(t.Context(), "unshare", "--net", "sh", "-ec", `ip link set lo up; exec "$0" "$@"`,
 		os.Args[0], "-test.v", "-test.timeout=20m", "-test.run=^"+t.Name()+"$")
 	cmd.Env = append(os.Environ(), ownNetwork+"=yes")

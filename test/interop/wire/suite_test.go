@@ -20,7 +20,7 @@ import (
 
 // short says that only the part is asked for that CI runs: what proves the suite, and what is seen
 // elsewhere too, is left out.
-func short() bool { return os.Getenv("RMQ_INTEROP_SHORT") != "" }
+func short() bool { return !labtest.Full() }
 
 // beside lets a test of the short form run beside others: most of the time it waits. The long form has tests that measure.
 func beside(t *testing.T) {

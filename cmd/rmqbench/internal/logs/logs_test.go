@@ -20,6 +20,7 @@ import (
 	"rmq/bench"
 	"rmq/internal/factor"
 	"rmq/internal/lab/guest"
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 	"rmq/results/report"
 )
@@ -164,9 +165,7 @@ func TestGuests(t *testing.T) {
 	t.Run("Go, sized", func(t *testing.T) { requireSized(t, plainDriver(t, "chronicle", ""), bodyBytes) })
 	t.Run("engine", func(t *testing.T) { requireSound(t, Engine{Program: []string{os.Args[0], "engine"}}, "async") })
 	t.Run("Java", func(t *testing.T) {
-		if _, err := exec.LookPath("javac"); err != nil {
-			t.Skip("no JDK")
-		}
+		labtest.Needs(t, labtest.Tool("javac"))
 		d := plainDriver(t, "chronicle", "")
 		d.home = t.TempDir()
 		d.jar = "plain"
@@ -183,11 +182,11 @@ func TestGuests(t *testing.T) {
 	})
 }
 
-// Proves the same of the real logs; make logs-test installs them.
+// Proves the same of the real logs; make suite NAME=logs installs them.
 func TestInstalledLogs(t *testing.T) {
 	peers := os.Getenv("RMQBENCH_PEERS")
 	if peers == "" {
-		t.Skip("run make logs-test")
+		t.Skip("run make suite NAME=logs")
 	}
 	for _, d := range Drivers(peers) {
 		t.Run(d.name+"/async", func(t *testing.T) { requireSound(t, d, "async") })

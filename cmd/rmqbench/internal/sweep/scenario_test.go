@@ -20,6 +20,7 @@ func TestMain(m *testing.M) { labtest.Main(m, &programs) }
 // Proves that each scenario runs on a real broker, passes its own checks of the messages, leaves no store, and is printed
 // again without a second measurement.
 func TestScenarios(t *testing.T) {
+	labtest.Long(t)
 	for _, c := range []struct {
 		sweep     *Sweep
 		row, want string
@@ -49,6 +50,7 @@ func TestScenarios(t *testing.T) {
 
 // Proves that a scenario whose broker dies ends with an error and saves no figures.
 func TestScenarioFails(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	s := scenarioSweep("dies", "", "", scenario{"dies", client.ProducerOptions{}, func(b *broker, n int) table {
 		b.node.Kill()

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/crashtest"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/witness"
 )
 
@@ -137,7 +137,7 @@ func TestEachRuleIsNeeded(t *testing.T) {
 
 // Proves the promises for random scripts, with saves that fail and crashes after them.
 func TestRandomScripts(t *testing.T) {
-	rng := rand.New(rand.NewPCG(crashtest.Seed(t), 0))
+	rng := rand.New(rand.NewPCG(labtest.Seed(t), 0))
 	verbs := strings.Fields(strings.Repeat("dials reads reads sends talks joins appends pairs pairs learns claims leaves ", 4) +
 		"renews renews releases releases reads-old restarts-witness restarts loses-power fails-before-save fails-after-save loses-disk")
 	changes := 0

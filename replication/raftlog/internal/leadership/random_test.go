@@ -2,25 +2,20 @@ package leadership
 
 import (
 	"errors"
-	"flag"
 	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
-)
 
-var seedFlag = flag.Uint64("seed", 0, "of TestInvariants; 0: a random one")
+	"rmq/internal/lab/labtest"
+)
 
 // Proves that the invariants hold under random faults, with results that come late and in any order, and that the member
 // is sound, in office and at rest once the faults have ended.
 func TestInvariants(t *testing.T) {
-	seed := *seedFlag
-	if seed == 0 {
-		seed = rand.Uint64()
-	}
-	t.Logf("-seed=%d", seed)
+	seed := labtest.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	for range 200 {
 		w := world{member: newMember(pick(r, 2, 3, 3, 5), pick(r, "", "n0", "n1")), t: t, r: r}

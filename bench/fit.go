@@ -3,7 +3,7 @@ package bench
 import (
 	"slices"
 
-	"rmq/internal/host"
+	"rmq/internal/vfs"
 	"rmq/results"
 )
 
@@ -104,10 +104,10 @@ func (p *Plan) checkFit(auto bool) error {
 
 // diskRoom returns the bytes that fit into dir before brokers reject messages.
 func diskRoom(dir string) int64 {
-	total, free, avail, err := host.Space(dir)
-	if err != nil || total == 0 {
+	u, err := vfs.OS.Usage(dir)
+	if err != nil || u.Total == 0 {
 		return mostBytes
 	}
-	usable := total - free + avail
-	return max(0, avail-int64(rejectingFree*float64(usable)))
+	usable := u.Total - u.Free + u.Avail
+	return max(0, u.Avail-int64(rejectingFree*float64(usable)))
 }

@@ -16,6 +16,7 @@ import (
 
 	"rmq/internal/diskstats"
 	"rmq/internal/host"
+	"rmq/internal/vfs"
 )
 
 // hostCPU returns the times of all cores together from /proc/stat, in seconds; nil where they are missing.
@@ -153,11 +154,11 @@ func rssBytes() int64 {
 
 // freeSpace returns the space that an ordinary user can still write below dir, and its share of the file system.
 func freeSpace(dir string) (bytes int64, frac *float64) {
-	total, _, avail, err := host.Space(dir)
-	if err != nil || total == 0 {
+	u, err := vfs.OS.Usage(dir)
+	if err != nil || u.Total == 0 {
 		return math.MaxInt64, nil
 	}
-	return avail, new(float64(avail) / float64(total))
+	return u.Avail, new(float64(u.Avail) / float64(u.Total))
 }
 
 // snapshot is everything that is counted, at one moment.

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	_ "rmq/internal/lab/labtest" // the disk may be nearly full
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/auth"
+	_ "rmq/internal/lab/labtest" // the disk may be nearly full
 	"rmq/remoting/protocol"
 )
 

@@ -12,6 +12,7 @@ import (
 
 	"rmq/engine"
 	"rmq/engine/format"
+	_ "rmq/internal/lab/labtest" // the disk may be nearly full
 	"rmq/message"
 )
 

@@ -24,6 +24,7 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/daemon"
+	_ "rmq/internal/lab/labtest" // the disk may be nearly full
 	"rmq/message"
 )
 

@@ -10,6 +10,7 @@ import (
 
 	"rmq/broker"
 	"rmq/cmd/internal/process"
+	_ "rmq/internal/lab/labtest" // the disk may be nearly full
 	"rmq/test/script"
 )
 

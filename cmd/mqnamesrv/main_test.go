@@ -7,6 +7,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"rmq/cmd/internal/process"
+	_ "rmq/internal/lab/labtest" // the disk may be nearly full
 	"rmq/test/script"
 )
 

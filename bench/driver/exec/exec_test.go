@@ -18,6 +18,7 @@ import (
 	"rmq/bench"
 	"rmq/bench/driver/exec"
 	"rmq/bench/driver/peer"
+	_ "rmq/internal/lab/labtest" // the disk may be nearly full
 	"rmq/results"
 )
 

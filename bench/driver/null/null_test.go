@@ -11,6 +11,7 @@ import (
 
 	"rmq/bench"
 	"rmq/bench/driver/null"
+	_ "rmq/internal/lab/labtest" // the disk may be nearly full
 	"rmq/results"
 )
 

@@ -6,6 +6,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	_ "rmq/internal/lab/labtest" // the disk may be nearly full
 	"rmq/replication/raftlog/internal/raftlogtest"
 )
 

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime/debug"
 	"strconv"
 	"strings"
 	"syscall"
@@ -37,6 +38,7 @@ func TestMain(m *testing.M) {
 type goleakM struct{ m *testing.M }
 
 func (g goleakM) Run() int {
+	debug.SetGCPercent(1000) // each histogram leaves a megabyte of garbage
 	code := g.m.Run()
 	if code == 0 {
 		if err := goleak.Find(); err != nil {

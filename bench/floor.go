@@ -12,7 +12,7 @@ import (
 // phaseFloor is the Task.RateFrom of a load on a target that does nothing, and its phase in the progress.
 const phaseFloor = "floor"
 
-// floorTask returns the load of a job for such a target, if that says something about its figures.
+// floorTask returns the load of a job for such a target, if their figures compare.
 func (p *Plan) floorTask(j *job) (_ Task, ok bool) {
 	c := j.w.Cell
 	t := Task{Workload: j.w, Part: j.task.Part, RatePerS: j.out.Result.Load.RatePerS, RateFrom: phaseFloor}

@@ -33,7 +33,7 @@ const (
 	leastShare = 64 << 20
 )
 
-// pace is what a run has learned about a cell.
+// pace has the findings of earlier rounds about a cell.
 type pace struct {
 	latency   time.Duration // median service time of its last measurement
 	compiled  bool          // no JVM was compiling in it

@@ -8,7 +8,7 @@ import (
 const (
 	// largeShare is the part of the cores or of the disk from which on other work changes what a figure means.
 	largeShare = 0.25
-	// waitingShare of all cores is what three idle raft groups take on two.
+	// Three idle raft groups take waitingShare of two cores.
 	waitingShare = 0.1
 	// swappedPages is more than the few pages that an idle process touches.
 	swappedPages = 256

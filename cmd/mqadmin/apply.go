@@ -148,7 +148,7 @@ func apply(f *flags) action {
 			return nil, err
 		}
 
-		// A list of brokers says which exist: a chart that has removed one applies its file too.
+		// A list of brokers names all that exist: a chart that has removed one applies its file too.
 		if absent := absentMasters(ctx, t, *cluster); len(d.Brokers) == 0 {
 			t.leaveOut(absent)
 		} else if absent != nil {

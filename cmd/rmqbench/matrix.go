@@ -170,7 +170,7 @@ func (f *runFlags) imply() {
 // or needs a broker.
 func (f *runFlags) chooseDriver() {
 	if f.text("driver") != "" {
-		// --resume compares the text of the flag, and --against passes it to a release that may not know the name rmq.
+		// --resume compares the text of the flag, and --against passes it to a release that may not accept the name rmq.
 		if drivers, _ := list("driver", f.text("driver")); slices.Contains(drivers, factor.Ours) { // cells reports the error
 			_ = f.all.Lookup("driver").Value.Set(strings.Join(drivers, ",")) // it takes any text
 		}

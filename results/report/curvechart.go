@@ -15,7 +15,7 @@ import (
 const curvesLegend = "p99 latency over the load, with its spread. A line ends where the system does not take more."
 
 const (
-	// mostCurves is the number that a reader can tell apart in one chart.
+	// mostCurves is the number that a reader can distinguish in one chart.
 	mostCurves  = 8
 	floorColour = 6 // grey
 )

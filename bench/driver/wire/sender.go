@@ -14,7 +14,7 @@ import (
 	"rmq/remoting/protocol"
 )
 
-// slot is the driver's side of one message in flight. The first slot of a batch stands for the request.
+// slot is the driver's side of one message in flight. The first slot of a batch represents the request.
 type slot struct {
 	op   *bench.Op
 	size int64 // its approximate bytes in the log

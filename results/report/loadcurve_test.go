@@ -41,7 +41,7 @@ func TestLatencyOverLoad(t *testing.T) {
 	require.NoError(t, r.HTML(&page, report.HTMLOptions{LinkBase: "-"}))
 	require.Regexp(t, `(?s)async flush +10% +10 k +100 µs +1 ms .*50% +50 k +500 µs +5 ms .*70% .*90% .*sync flush +10%`, text.String())
 	require.Regexp(t, `(?s)\| async flush \| 10% +\| +10 k .*\| sync flush +\| 10%`, md.String())
-	require.Equal(t, 2, strings.Count(page.String(), ` latency over load"><`))
+	require.Equal(t, 2, strings.Count(page.String(), ` latency over load"><h4>`))
 	for _, form := range []string{text.String(), md.String()} {
 		require.NotContains(t, form, "times the throughput of rate")
 	}

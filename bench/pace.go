@@ -154,7 +154,7 @@ func (r *matrixRun) runJobs(ctx context.Context, jobs []*job) error {
 			}
 		}
 		if why == "" || ctx.Err() != nil || attempt == attempts-1 {
-			return nil
+			return nil //nolint:nilerr // each job has its own error
 		}
 		r.p.Progress(Progress{Phase: PhaseRound, Block: jobs[0].rep.Block, Detail: why})
 	}

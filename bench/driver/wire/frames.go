@@ -27,7 +27,7 @@ func appendSend(b []byte, opaque int32, s protocol.Serialize, h *protocol.SendHe
 	b = append(append(b, h.Topic...), `","c":"TBW102","d":"4","e":"`...)
 	b = append(strconv.AppendInt(b, int64(h.QueueID), 10), `","f":"0","g":"`...)
 	b = append(strconv.AppendInt(b, h.BornMillis, 10), `","h":"0","i":"`...)
-	rest := []byte(h.Properties)
+	rest := h.Properties
 	for separator := byte(1); ; separator ^= 1 | 2 {
 		i := bytes.IndexByte(rest, separator)
 		if i < 0 {

@@ -564,7 +564,7 @@ func (p *popCall) again(
 		}
 		if p.withholds(rec) {
 			if p.screen.Refusal != nil {
-				return records, true, nil
+				return records, true, nil //nolint:nilerr // the caller reads it from the screen
 			}
 			if p.wants == toTake {
 				q.Drop(m.Offset)

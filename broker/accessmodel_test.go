@@ -72,6 +72,8 @@ func TestAccessModel(t *testing.T) {
 		t.Run(topology, func(t *testing.T) {
 			t.Parallel()
 			keys := slices.Concat(smallDisk, s3test.Start(t).Keys(), protected, []string{"messageDelayLevel=1s 1h", "transactionTimeOut=3600000", "fileReservedSize=0"})
+			// Each upload adds a manifest to the log. At the pace of smallDisk, that work would grow with the time of the test.
+			keys = append(keys, "tieredStoreGroupCommitTimeout=1000", "cleanResourceInterval=200", "flushConsumerOffsetInterval=1000")
 			m := &accessModel{
 				replicaSet: startReplicaSet(t, topology, keys...),
 				rng:        rand.New(rand.NewPCG(seed, uint64(i))),

@@ -32,7 +32,7 @@ fallocate -l "$(df -B1 --output=size,avail /srv | awk 'NR == 2 {printf "%.0f", $
 df -h /srv
 
 HOME=/srv/broker bin/mqbroker --with-namesrv --broker-ip1=127.0.0.1 --mapped-file-size-commit-log=16M >/srv/broker/log 2>&1 &
-bin/mqadmin ready --wait 1m
+HOME=/srv/broker bin/mqadmin ready --wait 1m
 timeout "${rounds}h" sh -c 'while :; do :; done' &
 
 as_user() {

@@ -25,7 +25,7 @@ const (
 	// leakedCores is the CPU use of a waiting side from which on turns are falsified: its background work slows its
 	// partners down as much as itself.
 	leakedCores = 0.2
-	// heartbeatCores comes on top for a raft group of rmq, which takes it without any work.
+	// heartbeatCores comes on top for a group of three nodes or more, which takes it without any work.
 	heartbeatCores = 0.1
 	// maxFalsified is the number of rounds in a row with falsified turns after which a cell is always measured alone.
 	maxFalsified = 2
@@ -257,7 +257,7 @@ func (r *matrixRun) checkTurns(jobs []*job) (why string) {
 	for _, j := range jobs {
 		result := j.out.Result
 		allowed := leakedCores
-		if c := j.rep.Cell; factor.IsRMQ(c.Driver) && c.Mode().Nodes > 2 {
+		if j.rep.Cell.Mode().Nodes > 2 {
 			allowed += heartbeatCores
 		}
 		if cores := result.Resources.WaitingCores; cores > allowed {

@@ -73,7 +73,7 @@ func placeOf(p string) (whole string, place int) {
 }
 
 // testOnly are rooms that no program links.
-var testOnly = []string{"rmq/cmd/internal/helptest", "rmq/engine/internal/enginetest", "rmq/broker/internal/brokertest", "rmq/internal/archtest", "rmq/internal/virtualtime", "rmq/internal/certs/certtest", "rmq/internal/crashtest", "rmq/internal/lab/labtest", "rmq/internal/objectstore/s3test", "rmq/internal/vfs/powercut", "rmq/internal/vfs/vfstest", "rmq/replication/conformance", "rmq/replication/raftlog/internal/raftlogtest", "rmq/results/resultstest", "rmq/test"}
+var testOnly = []string{"rmq/cmd/internal/helptest", "rmq/engine/internal/enginetest", "rmq/broker/internal/brokertest", "rmq/internal/archtest", "rmq/internal/virtualtime", "rmq/internal/certs/certtest", "rmq/internal/crashtest", "rmq/internal/lab/labtest", "rmq/internal/lab/sim", "rmq/internal/objectstore/s3test", "rmq/internal/vfs/powercut", "rmq/internal/vfs/vfstest", "rmq/replication/conformance", "rmq/replication/raftlog/internal/raftlogtest", "rmq/results/resultstest", "rmq/test"}
 
 // never are packages that must not be reached by any detour, though the floors would allow it.
 var never = map[string][]string{

@@ -123,7 +123,7 @@ func (b *books) secondMaster(e *entry) {
 	}
 	for m := range b.w.promoted {
 		if e.by != m {
-			e.excused = "sent to " + e.by.name + " after " + m.name + " was promoted"
+			e.excused = "sent to " + e.by.ID + " after " + m.ID + " was promoted"
 		}
 	}
 }
@@ -132,7 +132,7 @@ func (b *books) secondMaster(e *entry) {
 func (b *books) table(kind, name string, by *machine) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	e := &entry{kind: kind, body: name, told: alone, at: time.Now(), by: by, pos: by.status().Written - 1, synced: true}
+	e := &entry{kind: kind, body: name, told: alone, at: time.Now(), by: by, pos: by.Status().Written - 1, synced: true}
 	b.entries = append(b.entries, e)
 	b.secondMaster(e)
 }
@@ -198,7 +198,7 @@ func (b *books) beforeCut(m *machine, st replication.Status) {
 			forgetful++
 		}
 	}
-	why := "power cut of " + m.name
+	why := "power cut of " + m.ID
 	switch b.w.set.topology {
 	case single, async:
 		if st.Role != replication.Follower {
@@ -223,14 +223,14 @@ func (b *books) beforePromotion(m *machine) {
 	b.shock(time.Now(), time.Since(m.met)+progressPeriod) // its log may end at any time since they met
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	end := m.status().Written
+	end := m.Status().Written
 	for _, e := range b.entries {
 		has := e.at.Before(m.met) && e.pos < end
 		if b.split && e.by != m { // two masters have written, and the operator has chosen one of the logs
 			has = false
 		}
 		if !has && e.excused == "" && (e.told == alone || b.w.set.topology == async || m.forgot) {
-			e.excused = "promotion of " + m.name
+			e.excused = "promotion of " + m.ID
 		}
 	}
 }
@@ -245,12 +245,12 @@ func (b *books) meet() {
 	if leader != b.w.narrow {
 		b.led = time.Now()
 	}
-	lead := leader.status()
+	lead := leader.Status()
 	all := true
 	for _, m := range b.w.nodes {
-		st := m.status()
+		st := m.Status()
 		follows := st.Role == replication.Follower && st.Leader != "" && st.Epoch == lead.Epoch // else it may have as many bytes of its own
-		if m == leader || m.runs() && m != b.w.cutOff && follows && st.Written >= lead.Written {
+		if m == leader || m.Running() && m != b.w.cutOff && follows && st.Written >= lead.Written {
 			m.forgot, m.met = false, time.Now()
 		} else {
 			all = false
@@ -265,7 +265,7 @@ func (b *books) meet() {
 
 // note is called when clients meet a leader.
 func (b *books) note(leader *machine) {
-	epoch := leader.status().Epoch
+	epoch := leader.Status().Epoch
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.split = b.split || epoch < b.newest && b.w.set.topology != failover
@@ -294,7 +294,7 @@ func (b *books) audit() error {
 	for queue := range queues {
 		all, err := b.read(leader, topic, queue)
 		if err != nil {
-			return broken("unreadable", "queue %d at %s: %v", queue, leader.name, err)
+			return broken("unreadable", "queue %d at %s: %v", queue, leader.ID, err)
 		}
 		for i, r := range all {
 			if r.QueueOffset != int64(i) {
@@ -337,11 +337,11 @@ func (b *books) auditTables(leader *machine) error {
 	for kind, code := range map[string]protocol.RequestCode{"topic": protocol.RequestGetAllTopicConfig, "group": protocol.RequestGetAllSubscriptionGroupConfig} {
 		resp, err := b.w.clients.Call(leader, request(code))
 		if err != nil {
-			return broken("unreadable", "%ss of %s: %v", kind, leader.name, err)
+			return broken("unreadable", "%ss of %s: %v", kind, leader.ID, err)
 		}
 		for _, e := range b.entries {
 			if e.kind == kind && e.excused == "" && !strings.Contains(string(resp.Body), strconv.Quote(e.body)) {
-				return broken("forgotten", "%s %s was created, and %s does not have it", kind, e.body, leader.name)
+				return broken("forgotten", "%s %s was created, and %s does not have it", kind, e.body, leader.ID)
 			}
 		}
 	}
@@ -401,7 +401,7 @@ func (b *books) follow(ctx context.Context) {
 				continue
 			}
 			if len(all) == 0 && to != next[queue] {
-				b.w.log.note("%s moves the consumer that stays in queue %d from %d to %d", leader.name, queue, next[queue], to)
+				b.w.log.note("%s moves the consumer that stays in queue %d from %d to %d", leader.ID, queue, next[queue], to)
 			}
 			next[queue] = to
 			for _, r := range all {
@@ -449,7 +449,7 @@ func (w *world) settle() error {
 	w.books.meet()
 	w.stays.stop()
 	if _, err := w.books.consume(w.leader()); err != nil {
-		return broken("unreadable", "the group at %s: %v", w.leader().name, err)
+		return broken("unreadable", "the group at %s: %v", w.leader().ID, err)
 	}
 	if err := w.pops.settle(); err != nil {
 		return err
@@ -477,18 +477,18 @@ func (w *world) ill() string {
 	if leader == nil {
 		why := "nobody leads"
 		for _, m := range w.nodes {
-			why += fmt.Sprintf("; %s: %s", m.name, m.status().Why)
+			why += fmt.Sprintf("; %s: %s", m.ID, m.Status().Why)
 		}
 		return why
 	}
-	end := leader.status().Written
+	end := leader.Status().Written
 	for _, m := range w.nodes {
-		if st := m.status(); m != leader && (st.Role != replication.Follower || st.Written < end) {
-			return fmt.Sprintf("%s is %v with %d of %d bytes: %s", m.name, st.Role, st.Written, end, st.Why)
+		if st := m.Status(); m != leader && (st.Role != replication.Follower || st.Written < end) {
+			return fmt.Sprintf("%s is %v with %d of %d bytes: %s", m.ID, st.Role, st.Written, end, st.Why)
 		}
 	}
 	if e := w.send("probe", 0, 0, nil); e.told != stored {
-		return fmt.Sprintf("%s does not store as its mode says", leader.name)
+		return fmt.Sprintf("%s does not store as its mode says", leader.ID)
 	}
 	return ""
 }

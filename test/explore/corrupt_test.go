@@ -25,7 +25,7 @@ func (w *world) corrupt() error {
 	}
 	m := w.bad
 	earlier := m.earlier
-	m.earlier = m.disk.KillImage()
+	m.earlier = m.Disk.KillImage()
 	names := filesBelow(m.earlier, "/store")
 
 	for range 20 {
@@ -53,13 +53,13 @@ func (w *world) corrupt() error {
 		m.corrupted = append(m.corrupted, name)
 		m.logHit = m.logHit || path.Dir(name) == m.logDir()
 		at := fault.Place(was, w.rng)
-		w.log.note("%s of %s: %s at %d", name, m.name, damage, at)
+		w.log.note("%s of %s: %s at %d", name, m.ID, damage, at)
 		if damage == fault.Unreadable {
 			m.sectors = append(m.sectors, vfstest.Rule{Op: vfs.OpRead, Match: name, Err: vfs.ErrIO, Sector: true, Offset: int64(at)})
 			m.faulty.Add(m.sectors[len(m.sectors)-1])
 			return nil
 		}
-		err = fault.Overwrite(m.disk, name, was, damage.Apply(was, at, other, w.rng))
+		err = fault.Overwrite(m.Disk, name, was, damage.Apply(was, at, other, w.rng))
 		if os.IsNotExist(err) {
 			continue // the node has just removed it
 		}
@@ -92,7 +92,7 @@ func TestExploreLastCopy(t *testing.T) {
 	moveAside := func(names ...string) func(*machine) error {
 		return func(m *machine) (err error) {
 			for _, name := range names {
-				err = errors.Join(err, m.disk.Rename(dir+name, dir+name+".damaged"))
+				err = errors.Join(err, m.Disk.Rename(dir+name, dir+name+".damaged"))
 			}
 			return err
 		}
@@ -100,10 +100,10 @@ func TestExploreLastCopy(t *testing.T) {
 	refill := func(m *machine) (err error) {
 		if !m.w.set.topology.failsOver() {
 			err = m.w.promote()
-			m.index = len(m.w.nodes) // a slave, with a free id
+			m.Conf.Set("brokerRole=SLAVE", "brokerId=2", "haMasterAddress="+m.w.nodes[1].Peer) // a free id
 		}
 		time.Sleep(10 * time.Second)
-		return errors.Join(err, m.disk.RemoveAll("/store"))
+		return errors.Join(err, m.Disk.RemoveAll("/store"))
 	}
 	for _, c := range []struct {
 		set    string
@@ -124,7 +124,7 @@ func TestExploreLastCopy(t *testing.T) {
 				m := w.leader()
 				m.kill()
 				for _, name := range c.files {
-					if err := vfs.ReplaceFile(m.disk, dir+name, []byte("noise")); err != nil {
+					if err := vfs.ReplaceFile(m.Disk, dir+name, []byte("noise")); err != nil {
 						return err
 					}
 				}
@@ -140,15 +140,15 @@ func TestExploreLastCopy(t *testing.T) {
 // othersHave reports whether every other node has what a segment of m has, and makes their copies durable.
 func (w *world) othersHave(m *machine, name string, b []byte, damage fault.Damage) bool {
 	// What the node appends to a deleted segment may have no other copy.
-	if len(w.nodes) == 1 || damage == fault.Deleted && m.runs() {
+	if len(w.nodes) == 1 || damage == fault.Deleted && m.Running() {
 		return false
 	}
 	for _, o := range w.nodes {
 		if o == m {
 			continue
 		}
-		theirs, err := vfs.ReadFile(o.disk, path.Join(o.logDir(), path.Base(name)))
-		if err != nil || !bytes.HasPrefix(theirs, bytes.TrimRight(b, "\x00")) || o.disk.SyncFS("/store") != nil {
+		theirs, err := vfs.ReadFile(o.Disk, path.Join(o.logDir(), path.Base(name)))
+		if err != nil || !bytes.HasPrefix(theirs, bytes.TrimRight(b, "\x00")) || o.Disk.SyncFS("/store") != nil {
 			return false
 		}
 	}
@@ -156,10 +156,7 @@ func (w *world) othersHave(m *machine, name string, b []byte, damage fault.Damag
 }
 
 func (m *machine) logDir() string {
-	if m.w.set.topology == raft {
-		return "/store/raft-" + m.name + "/commitlog"
-	}
-	return "/store/commitlog"
+	return m.w.set.topology.mode().Dir(m.Store, m.ID) + "/commitlog"
 }
 
 // filesBelow lists the files of a tree, without the segments that are being prepared.

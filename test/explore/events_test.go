@@ -75,7 +75,7 @@ var all = []event{
 	}},
 	{"cut power of all", nothingRuns, func(w *world) error {
 		for _, m := range w.nodes {
-			if m.runs() {
+			if m.Running() {
 				w.cutPower(m)
 			}
 		}
@@ -210,7 +210,7 @@ func (w *world) transaction(outcome message.SysFlag) {
 		"commitLogOffset", strconv.FormatInt(e.pos, 10), "commitOrRollback", strconv.Itoa(int(outcome)), "msgId", e.body))
 	if err == nil && end.Code == int32(protocol.ResponseSuccess) {
 		e.told = half
-		e.pos = max(e.pos, leader.status().Written-1) // the commit is a later record, and no producer here repeats it
+		e.pos = max(e.pos, leader.Status().Written-1) // the commit is a later record, and no producer here repeats it
 	}
 }
 
@@ -234,8 +234,8 @@ func (w *world) administer() error {
 
 // cutPower takes the power from a machine.
 func (w *world) cutPower(m *machine) {
-	st := m.status()
-	m.host.Down() // so that it acknowledges nothing that the books do not have yet
+	st := m.Status()
+	m.Unplug() // so that it acknowledges nothing that the books do not have yet
 	w.books.beforeCut(m, st)
 	m.cut()
 }
@@ -244,13 +244,13 @@ func (w *world) cutPower(m *machine) {
 func (w *world) promote() error {
 	m := w.other()
 	if w.set.topology.failsOver() {
-		peer := m.name
+		peer := m.ID
 		if w.set.topology == failover {
-			peer = m.status().ID
+			peer = m.Status().ID
 		}
 		if leader := w.leader(); leader != nil {
 			resp, err := w.clients.Call(leader, request(protocol.RequestTransferLeader, "peer", peer))
-			w.log.note("the lead is given to %s: %v %v", m.name, resp, err)
+			w.log.note("the lead is given to %s: %v %v", m.ID, resp, err)
 		}
 		return nil
 	}
@@ -259,7 +259,7 @@ func (w *world) promote() error {
 	w.promoted[m] = true
 	w.books.mu.Unlock()
 	resp, err := w.clients.Call(m, request(protocol.RequestPromoteReplica, "acceptLoss", "true"))
-	w.log.note("%s is promoted: %v %v", m.name, resp, err)
+	w.log.note("%s is promoted: %v %v", m.ID, resp, err)
 	return nil
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"rmq/internal/lab/fault"
 	"rmq/internal/lab/labtest"
+	"rmq/replication/modes"
 )
 
 // TestExplore proves that acked messages are there, as often as their mode allows and never early, that no table speaks of what the log
@@ -29,6 +30,7 @@ func TestExplore(t *testing.T) {
 		require.NoError(t, err, log)
 		return
 	}
+	require.Len(t, modes.Names(), int(topologies), "each mode needs a topology")
 	seed := labtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	rows := pairwise(rand.New(rand.NewPCG(0, 0)))

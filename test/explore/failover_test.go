@@ -5,23 +5,13 @@ package explore
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"rmq/internal/lab/memnet"
-	"rmq/internal/vfs/vfstest"
-	"rmq/namesrv"
 	"rmq/replication"
 )
-
-const witnessIP = "10.0.0.8"
-
-// nameServer is the witness of a pair with automatic failover.
-type nameServer struct {
-	*namesrv.NameServer // nil: it does not run
-	host                *memnet.Host
-}
 
 func noWitness(w *world) string {
 	if w.set.topology != failover {
@@ -32,41 +22,25 @@ func noWitness(w *world) string {
 
 // startWitness starts the name server, if the world has one that does not run.
 func (w *world) startWitness() error {
-	if w.set.topology != failover || w.witness.NameServer != nil {
-		return nil
+	if ns := w.cluster.NameServer; ns != nil && !ns.Running() {
+		return ns.Launch(context.Background())
 	}
-	s, _, err := namesrv.LoadConfig(namesrv.LoadOptions{Text: []byte("bindAddress=" + witnessIP), Getenv: func(string) string { return "" }})
-	if err != nil {
-		return err
-	}
-	w.witness.host = w.net.Host(witnessIP)
-	o := namesrv.Options{Settings: s, FS: vfstest.NewHeap(), Listen: w.witness.host.Listen, Logger: w.log.of("witness")}
-	w.witness.NameServer, err = namesrv.Start(context.Background(), o)
-	return err
-}
-
-func (w *world) killWitness() {
-	if w.witness.NameServer == nil {
-		return
-	}
-	w.witness.host.Down()
-	_ = w.witness.Shutdown(context.Background()) // it has no network, so it may fail in any way
-	w.witness.NameServer = nil
+	return nil
 }
 
 // switchWitness kills the name server, or starts it again.
 func (w *world) switchWitness() error {
-	if w.witness.NameServer == nil {
+	if !w.cluster.NameServer.Running() {
 		return w.startWitness()
 	}
-	w.killWitness()
+	w.cluster.NameServer.Kill()
 	return nil
 }
 
 // setApart cuts the link between the two nodes, or heals it. Both still reach the witness, the clients and the bucket.
 func (w *world) setApart(yes bool) {
 	w.apart = yes
-	w.net.Cut(w.net.Host(w.nodes[0].addr), w.net.Host(w.nodes[1].addr), yes)
+	w.cluster.Cut(w.nodes[0].IP, w.nodes[1].IP, yes)
 }
 
 // expectTakeover notes that the master is about to lose its link, and cannot replicate its progress with delayed messages.
@@ -80,11 +54,11 @@ func (w *world) expectTakeover() {
 // mayBeAlone reports whether a master may have acknowledged messages with one copy. While its health says so, a
 // copy at the other node does not count: that node may not take over.
 func (m *machine) mayBeAlone() bool {
-	if strings.Contains(strings.Join(m.broker.Load().Notes(), "\n"), "with one copy") {
+	if strings.Contains(strings.Join(m.Broker().Notes(), "\n"), "with one copy") {
 		return true
 	}
-	st := m.status()
-	other := m.w.nodes[1-m.index].status()
+	st := m.Status()
+	other := m.w.nodes[1-slices.Index(m.w.nodes, m)].Status()
 	return st.Role != replication.Follower && (other.Epoch != st.Epoch || other.Written < st.Confirm)
 }
 
@@ -110,7 +84,7 @@ func TestExploreUploadWhileCutOff(t *testing.T) {
 	for _, set := range []string{"failover+tier", "failover+sync+tier"} {
 		playSick(t, set, func(w *world) error {
 			time.Sleep(10 * time.Second)
-			w.killWitness() // or the slave would take over, and write heads
+			w.cluster.NameServer.Kill() // or the slave would take over, and write heads
 			w.send("plain", 0, 0, nil)
 			w.setApart(true)
 			before := heads(w)

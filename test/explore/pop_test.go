@@ -168,7 +168,7 @@ func (b *books) promise(kind string, by *machine) *entry {
 	if b.w.set.topology.failsOver() {
 		e.told = stored
 	}
-	if st := by.status(); st.Role == replication.Leader { // else it has just ended, or another one leads: then it may have been said too late
+	if st := by.Status(); st.Role == replication.Leader { // else it has just ended, or another one leads: then it may have been said too late
 		e.pos = st.Written - 1
 	}
 	b.entries = append(b.entries, e)
@@ -248,10 +248,10 @@ func (p *poppers) judge(h *hand, at time.Time, leader *machine) {
 	switch {
 	case at.Before(s.at): // its response has waited for the disk for so long that a later delivery has overtaken it
 	case p.w.books.holds(s.acked):
-		err = broken("acknowledged", "%s at offset %d of queue %d came from %s again at %s, and was acknowledged at %s", h.body, h.offset, h.queue, leader.name,
+		err = broken("acknowledged", "%s at offset %d of queue %d came from %s again at %s, and was acknowledged at %s", h.body, h.offset, h.queue, leader.ID,
 			stamp(at.UnixMilli()), stamp(s.acked.at.UnixMilli()))
 	case p.w.books.holds(s.hidden) && at.Before(s.due.Add(-slack)):
-		err = broken("visible", "%s at offset %d of queue %d came from %s again at %s, and was invisible from %s until %s", h.body, h.offset, h.queue, leader.name,
+		err = broken("visible", "%s at offset %d of queue %d came from %s again at %s, and was invisible from %s until %s", h.body, h.offset, h.queue, leader.ID,
 			stamp(at.UnixMilli()), stamp(s.hidden.at.UnixMilli()), stamp(s.due.UnixMilli()))
 	}
 	if err != nil {

@@ -40,7 +40,7 @@ func (w *world) setNarrow(m *machine, yes bool) {
 		w.narrow = m
 	}
 	for _, other := range w.nodes {
-		w.net.SetMTU(w.net.Host(m.addr), w.net.Host(other.addr), size)
+		w.cluster.Net.SetMTU(w.cluster.Net.Host(m.IP), w.cluster.Net.Host(other.IP), size)
 	}
 }
 
@@ -96,8 +96,8 @@ func (w *world) canWrite() bool {
 	sound := 0
 	for _, m := range w.nodes {
 		// A node that may have lost entries votes again only after a leader has readmitted it.
-		mayHaveLost := m == w.bad || m.boot > 0 && !w.set.sync
-		if m.runs() && m != w.cutOff && m != w.narrow && !mayHaveLost {
+		mayHaveLost := m == w.bad || m.Boots > 0 && !w.set.sync
+		if m.Running() && m != w.cutOff && m != w.narrow && !mayHaveLost {
 			sound++
 		}
 	}
@@ -145,12 +145,12 @@ func (w *world) replacedWithin(old *machine, limit time.Duration, cause string) 
 	time.Sleep(limit)
 	next := w.leader()
 	if next == nil || next == old {
-		return broken("kept", "%s is not replaced after %v", old.name, limit)
+		return broken("kept", "%s is not replaced after %v", old.ID, limit)
 	}
-	term := next.status().Epoch
+	term := next.Status().Epoch
 	time.Sleep(time.Minute)
-	if st := next.status(); st.Role != replication.Leader || st.Epoch != term {
-		return broken("restless", "%s has not kept the lead", next.name)
+	if st := next.Status(); st.Role != replication.Leader || st.Epoch != term {
+		return broken("restless", "%s has not kept the lead", next.ID)
 	}
 	if !strings.Contains(w.log.String(), cause) {
 		return broken("silent", "no node has logged %q", cause)
@@ -164,7 +164,7 @@ func TestExploreNarrowLinks(t *testing.T) {
 		playSick(t, set, func(w *world) error {
 			old := w.leader()
 			w.setNarrow(old, true)
-			w.zombies.Go(func() { w.send("large", 0, 0, large) })
+			w.sends.Go(func() { w.send("large", 0, 0, large) })
 			return w.replacedWithin(old, 5*time.Second, "passes heartbeats but no entries")
 		})
 	}
@@ -190,12 +190,12 @@ func TestExploreSlowGroup(t *testing.T) {
 		for _, syncTime := range []time.Duration{900 * time.Millisecond, 1300 * time.Millisecond} {
 			playSick(t, set, func(w *world) error {
 				old := w.leader()
-				term := old.status().Epoch
+				term := old.Status().Epoch
 				for _, m := range w.nodes {
 					m.setSyncTime(syncTime)
 				}
 				time.Sleep(time.Minute)
-				if now := old.status().Epoch; now != term {
+				if now := old.Status().Epoch; now != term {
 					return broken("restless", "%d elections with syncs of %v", now-term, syncTime)
 				}
 				w.load.stop()

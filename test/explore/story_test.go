@@ -104,7 +104,7 @@ func (w *world) play(seed uint64, next func(w *world) *event) error {
 	}
 	time.Sleep(3 * time.Second) // they have found each other
 	for _, m := range w.nodes {
-		m.earlier = m.disk.KillImage()
+		m.earlier = m.Disk.KillImage()
 	}
 	w.stays.start(w.books.follow)
 	w.pops.start(seed)

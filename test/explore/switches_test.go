@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
+
+	"rmq/replication/modes"
 )
 
-// topology is how many nodes there are and how they replicate.
+// topology is how many nodes there are and how they replicate: the place of a mode in the registry.
 type topology int
 
 const (
@@ -20,8 +22,10 @@ const (
 	topologies
 )
 
+func (t topology) mode() modes.Mode { return modes.At(int(t)) }
+
 // failsOver reports whether leaders change without an operator, and confirm nothing that a successor may lack.
-func (t topology) failsOver() bool { return t == raft || t == failover }
+func (t topology) failsOver() bool { return t.mode().FailsOver() }
 
 // switches are how a world is set up.
 type switches struct {

@@ -10,24 +10,15 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"rmq/broker"
-	"rmq/internal/config"
-	"rmq/internal/lab/memnet"
+	"rmq/internal/lab/sim"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
-	"rmq/replication"
 	"rmq/test/virtual"
-)
-
-const (
-	clientPort = 10911
-	haPort     = 10912
 )
 
 var (
@@ -39,7 +30,7 @@ var (
 type world struct {
 	set      switches
 	rng      *rand.Rand
-	net      *memnet.Net
+	cluster  *sim.Cluster
 	nodes    []*machine
 	ended    []*machine        // those that do not run, the first that ended first
 	promoted map[*machine]bool // slaves that an operator has promoted and of which not all nodes have heard; under the lock of the books
@@ -49,143 +40,102 @@ type world struct {
 	clients  *virtual.Client
 	books    *books
 	log      logBuffer
-	zombies  sync.WaitGroup // brokers that were killed and have not noticed yet
+	sends    sync.WaitGroup // that nobody waits for
 	load     actor          // a producer
 	stays    actor          // a consumer
 	pops     *poppers
 	bucket   bucket
-	witness  nameServer
 	apart    bool // see setApart
 }
 
 // machine is a node with its drive, which outlives its processes.
 type machine struct {
+	*sim.Node
 	w        *world
-	name     string
-	index    int
-	addr     string
-	host     *memnet.Host // of the process
-	disk     *vfstest.Heap
-	earlier  *vfstest.Heap                 // has older versions of its files
-	faulty   *vfstest.Faulty               // the drive as the process sees it
-	throttle *vfstest.Faulty               // above faulty
-	syncTime time.Duration                 // see setSyncTime
-	sectors  []vfstest.Rule                // bad ones; each start meets them anew
-	broker   atomic.Pointer[broker.Broker] // nil: it does not run
-	over     *atomic.Bool                  // the process has ended
-	boot     int
-	logHit   bool      // its log has been corrupted
-	rebooted bool      // the next process is the first after a power cut
-	met      time.Time // when it last had all that the leader had
-	forgot   bool      // a power cut has taken something that the others may count on it for
+	earlier  *vfstest.Heap   // has older versions of its files
+	faulty   *vfstest.Faulty // the drive as the process sees it
+	throttle *vfstest.Faulty // above faulty
+	syncTime time.Duration   // see setSyncTime
+	sectors  []vfstest.Rule  // bad ones; each start meets them anew
+	over     *atomic.Bool    // the process has ended
+	logHit   bool            // its log has been corrupted
+	met      time.Time       // when it last had all that the leader had
+	forgot   bool            // a power cut has taken something that the others may count on it for
 
 	corrupted []string // files, since the last start
 }
 
 func newWorld(set switches, seed uint64) *world {
-	w := &world{set: set, rng: rand.New(rand.NewPCG(seed, 1)), net: memnet.New(), promoted: map[*machine]bool{}}
+	w := &world{set: set, rng: rand.New(rand.NewPCG(seed, 1)), promoted: map[*machine]bool{}}
 	w.books = &books{w: w, seen: map[string]int{}, stays: map[string]int{}}
 	w.books.led = time.Now()
-	w.clients = virtual.NewClient(w.net.Host("10.0.0.9"), nil)
 	w.pops = newPoppers(w)
 	w.bucket.disk = vfstest.NewHeap()
-	w.bucket.disk.SetClock(time.Now)
-	count := 1
-	switch set.topology {
-	case async, dual, failover:
-		count = 2
-	case raft:
-		count = 3
+	spec := set.spec()
+	spec.Logger = slog.New(slog.NewTextHandler(&w.log, nil))
+	var err error
+	if w.cluster, err = sim.New(context.Background(), spec); err != nil {
+		panic(err) // the modes are constants
 	}
-	for i := range count {
-		disk := vfstest.NewHeap()
-		disk.SetClock(time.Now)
-		w.nodes = append(w.nodes, &machine{w: w, name: fmt.Sprintf("n%d", i), index: i, addr: fmt.Sprintf("10.0.0.%d", i+1), disk: disk})
+	w.clients = virtual.NewClient(w.cluster.Net.Host(sim.ClientIP), nil)
+	for _, n := range w.cluster.Nodes {
+		m := &machine{Node: n, w: w}
+		n.Mount = m.mount
+		w.nodes = append(w.nodes, m)
 	}
 	return w
 }
 
-// settings are those of the configuration file of a node.
-func (m *machine) settings() (*broker.Settings, error) {
-	values := map[string]string{
-		"storePathRootDir": "/store", "brokerName": "a", "brokerIP1": m.addr, "bindAddress": m.addr,
-		"listenPort": strconv.Itoa(clientPort), "haListenPort": strconv.Itoa(haPort),
-		"mappedFileSizeCommitLog": "1048576", "mappedFileSizeConsumeQueue": "20000", "maxHashSlotNum": "1000", "maxIndexNum": "4000",
-		"maxMessageSize": "16384", "anonymousAdminFrom": "10.0.0.9", "flushDiskType": "ASYNC_FLUSH", "brokerRole": "ASYNC_MASTER",
+// spec returns the cluster of a world. It has a name server only as a witness.
+func (s switches) spec() sim.Spec {
+	conf := sim.Conf{"maxMessageSize": "16384"}
+	if s.sync {
+		conf["flushDiskType"] = "SYNC_FLUSH"
 	}
-	if m.w.set.sync {
-		values["flushDiskType"] = "SYNC_FLUSH"
+	if s.small {
+		conf["mappedFileSizeCommitLog"] = "65536"
 	}
-	if m.w.set.small {
-		values["mappedFileSizeCommitLog"] = "65536"
+	if s.tier {
+		maps.Copy(conf, tierKeys)
 	}
-	if m.w.set.tier {
-		maps.Copy(values, tierKeys)
+	if s.topology == failover {
+		conf.Set("brokerRole=ASYNC_MASTER", "brokerId=-1") // the nodes choose their roles
 	}
-	switch m.w.set.topology {
-	case dual:
-		values["brokerRole"] = "SYNC_MASTER"
-	case failover:
-		values["enableControllerMode"] = "true"
-		values["brokerId"] = "-1"
-		values["namesrvAddr"] = witnessIP + ":9876"
-	case raft:
-		values["enableDLegerCommitLog"], values["dLegerGroup"], values["dLegerSelfId"] = "true", "g", m.name
-		values["dLegerPeers"] = "n0-10.0.0.1:10912;n1-10.0.0.2:10912;n2-10.0.0.3:10912"
-	}
-	if !m.w.set.topology.failsOver() && m.index > 0 {
-		peer := m.w.nodes[m.index-1]
-		values["brokerRole"], values["brokerId"], values["haMasterAddress"] = "SLAVE", strconv.Itoa(m.index), peer.addr+":10912"
-	}
-	var flags []config.Setting
-	for k, v := range values {
-		flags = append(flags, config.Setting{Key: k, Value: v, From: config.FromFlag(k)})
-	}
-	s, _, err := broker.LoadConfig(broker.LoadOptions{Flags: flags, Strict: true, Getenv: func(string) string { return "" }})
-	return s, err
+	return sim.Spec{Repl: s.topology.mode().Name, Name: "a", Conf: conf, NoNameServer: s.topology != failover}
 }
 
-// start runs a broker on the machine.
-func (m *machine) start() error {
-	s, err := m.settings()
-	if err != nil {
-		return err
-	}
-	if m.w.set.topology.failsOver() && m.w.leader() == nil { // the last one has lost its majority, and has written nothing down since
-		m.w.books.shock(time.Now(), time.Since(m.w.books.led)+progressPeriod)
-	}
-	m.host = m.w.net.Host(m.addr)
-	m.faulty = vfstest.NewFaulty(m.disk, m.sectors...)
+// mount returns the drive of a new process.
+func (m *machine) mount(disk vfs.FS) vfs.FS {
+	m.faulty = vfstest.NewFaulty(disk, m.sectors...)
 	if m.w.set.slow {
 		m.faulty.Add(vfstest.Rule{Op: vfs.OpSync, Delay: 30 * time.Millisecond})
 	}
 	m.throttle = vfstest.NewFaulty(m.faulty)
 	m.setSyncTime(m.syncTime)
 	m.over = new(atomic.Bool)
-	b, err := broker.New(broker.Options{
-		Settings: s, FS: mounted{m.throttle, &m.w.bucket, m.over}, Dial: m.host.Dial, Listen: m.host.Listen, Logger: m.w.log.of(m.name),
-		BootID: fmt.Sprintf("%s-%d", m.name, m.boot), Rebooted: m.rebooted,
-	})
-	if err != nil {
-		return err
+	return mounted{m.throttle, &m.w.bucket, m.over}
+}
+
+// start runs a broker on the machine.
+func (m *machine) start() error {
+	if m.w.set.topology.failsOver() && m.w.leader() == nil { // the last one has lost its majority, and has written nothing down since
+		m.w.books.shock(time.Now(), time.Since(m.w.books.led)+progressPeriod)
 	}
 	// A start that waits for ever must fail like any other event, so that its story is shrunk.
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
-	if err := b.Start(ctx); err != nil {
+	if err := m.Launch(ctx); err != nil {
 		// A store that has not used its bucket yet takes an outage for a wrong setting.
 		if strings.HasPrefix(err.Error(), "the bucket cannot be used") && m.w.bucket.away.Swap(false) {
 			return m.start()
 		}
 		// After a power cut nothing proves where an unreadable log ends, so the start fails until the disk reads again.
-		if m.rebooted && m.logHit && len(m.sectors) > 0 && strings.Contains(err.Error(), "the disk cannot read it") {
+		if m.Rebooted && m.logHit && len(m.sectors) > 0 && strings.Contains(err.Error(), "the disk cannot read it") {
 			m.sectors = nil
 			return m.start()
 		}
-		return fmt.Errorf("%s does not start: %w", m.name, err)
+		return fmt.Errorf("%s does not start: %w", m.ID, err)
 	}
-	m.broker.Store(b)
-	m.rebooted = false
 	m.corrupted = nil
 	m.w.ended = slices.DeleteFunc(m.w.ended, func(x *machine) bool { return x == m })
 	return nil
@@ -193,74 +143,50 @@ func (m *machine) start() error {
 
 // stop ends the broker in order.
 func (m *machine) stop() error {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	err := m.broker.Swap(nil).Shutdown(ctx)
-	m.host.Down()
+	err := m.Stop()
 	m.w.ended = append(m.w.ended, m)
 	if err != nil {
-		return fmt.Errorf("%s does not stop in order: %w", m.name, err)
+		return fmt.Errorf("%s does not stop in order: %w", m.ID, err)
 	}
 	return nil
 }
 
 // kill ends the process as kill -9 does: what it wrote stays.
 func (m *machine) kill() {
-	m.end((*vfstest.Heap).KillImage)
+	m.end()
+	m.Kill()
 }
 
 // cut ends the machine as a power cut does: of what was not synced a random part stays.
 func (m *machine) cut() {
-	m.boot++
-	m.rebooted = true
-	seed := m.w.rng.Uint64()
-	m.end(func(h *vfstest.Heap) *vfstest.Heap { return h.CrashImage(seed) })
+	m.end()
+	m.CutPower(m.w.rng.Uint64())
 }
 
-// end leaves the machine with an image of its drive. The process has no network from then on; it ends in its own time, on the
-// drive as it was.
-func (m *machine) end(image func(*vfstest.Heap) *vfstest.Heap) {
-	m.host.Down()
+// end takes the network and the bucket from the process.
+func (m *machine) end() {
+	m.Unplug()
 	m.over.Store(true)
-	m.disk = image(m.disk)
-	zombie := m.broker.Swap(nil)
 	m.w.ended = append(m.w.ended, m)
-	m.w.zombies.Go(func() {
-		ctx, cancel := context.WithCancel(context.Background())
-		cancel()
-		_ = zombie.Shutdown(ctx) // it has no network, so it may fail in any way
-	})
-}
-
-// ClientAddr implements [virtual.Node].
-func (m *machine) ClientAddr() string { return m.addr + ":" + strconv.Itoa(clientPort) }
-
-func (m *machine) runs() bool { return m.broker.Load() != nil }
-
-// status is the role of a node, and how far its log has come. One that does not run is a follower without a log.
-func (m *machine) status() replication.Status {
-	b := m.broker.Load()
-	if b == nil {
-		return replication.Status{Role: replication.Follower}
-	}
-	return b.Replication()
 }
 
 // leader returns the node that clients write to, or nil.
-func (w *world) leader() (best *machine) {
-	for _, m := range w.nodes {
-		if m != w.cutOff && m.status().Role == replication.Leader && (best == nil || m.status().Epoch > best.status().Epoch) {
-			best = m
-		}
+func (w *world) leader() *machine {
+	var ignored *sim.Node
+	if m := w.cutOff; m != nil {
+		ignored = m.Node
 	}
-	return best
+	if i := slices.Index(w.cluster.Nodes, w.cluster.Lead(ignored)); i >= 0 {
+		return w.nodes[i]
+	}
+	return nil
 }
 
 // other returns a running node that does not lead, or nil.
 func (w *world) other() *machine {
 	leader := w.leader()
 	for _, m := range w.nodes {
-		if m != leader && m.runs() {
+		if m != leader && m.Running() {
 			return m
 		}
 	}
@@ -269,14 +195,7 @@ func (w *world) other() *machine {
 
 // setCutOff cuts the links of a node to all others and to the clients, or heals them.
 func (w *world) setCutOff(m *machine, yes bool) {
-	a := w.net.Host(m.addr)
-	for _, other := range w.nodes {
-		if other != m {
-			w.net.Cut(a, w.net.Host(other.addr), yes)
-		}
-	}
-	w.net.Cut(a, w.clients.Host, yes)
-	w.net.Cut(a, w.net.Host(witnessIP), yes)
+	w.cluster.Isolate(m.Node, yes)
 	w.cutOff = nil
 	if yes {
 		w.cutOff = m
@@ -290,13 +209,13 @@ func (w *world) close() {
 	w.pops.stop()
 	w.heal()
 	for _, m := range w.nodes {
-		if m.runs() {
-			m.end(func(h *vfstest.Heap) *vfstest.Heap { return h })
+		if m.Running() {
+			m.kill()
 		}
 	}
-	w.killWitness()
 	w.clients.Close()
-	w.zombies.Wait()
+	_ = w.cluster.Stop() // only the witness still runs
+	w.sends.Wait()
 }
 
 // logBuffer keeps what all nodes log.
@@ -309,10 +228,6 @@ func (l *logBuffer) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.buf.Write(b)
-}
-
-func (l *logBuffer) of(name string) *slog.Logger {
-	return slog.New(slog.NewTextHandler(l, nil)).With("node", name)
 }
 
 // note writes a line of the story between those of the nodes.

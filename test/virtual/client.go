@@ -7,7 +7,6 @@ package virtual
 import (
 	"context"
 	"errors"
-	"net"
 	"strconv"
 	"time"
 
@@ -31,16 +30,9 @@ type Node interface {
 	ClientAddr() string
 }
 
-type dialer struct{ *memnet.Host }
-
-// DialContext implements [remoting.Dialer].
-func (d dialer) DialContext(ctx context.Context, _, addr string) (net.Conn, error) {
-	return d.Dial(ctx, addr)
-}
-
 // NewClient returns a client on host. handler serves the requests of brokers, and may be nil.
 func NewClient(host *memnet.Host, handler remoting.Handler) *Client {
-	o := remoting.ClientOptions{Dialer: &dialer{host}, CallTimeout: callTime, Handler: handler}
+	o := remoting.ClientOptions{Dialer: host, CallTimeout: callTime, Handler: handler}
 	conn, err := remoting.NewClient(context.Background(), o)
 	if err != nil {
 		panic(err) // the options are constants

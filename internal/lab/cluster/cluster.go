@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"rmq/internal/host"
-	"rmq/internal/lab/repeat"
 	"rmq/internal/lab/wan"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -79,8 +78,6 @@ type Cluster struct {
 	wan    wan.Links
 }
 
-const noLeader = "none says that it leads"
-
 // name returns that of the broker, and of the raft group.
 func (s Spec) name() string { return cmp.Or(s.Name, "broker-a") }
 
@@ -126,7 +123,7 @@ func (c *Cluster) awaitAnswer(ctx context.Context, n *Node, code protocol.Reques
 	if !n.elsewhere {
 		return awaitAnswer(ctx, n.Process, n.Addr, code)
 	}
-	return c.await(ctx, n.program+" at "+n.Addr, func() (bool, string) {
+	return c.watch().Await(ctx, n.program+" at "+n.Addr, func() (bool, string) {
 		err := Ask(ctx, c.client, n.Addr, protocol.NewRequest(code), nil)
 		return err == nil, fmt.Sprint(err)
 	})
@@ -163,23 +160,25 @@ func (c *Cluster) Status(ctx context.Context, n *Node) (replication.Status, repl
 	return s, h, ok
 }
 
-// lead returns the node that reports itself as leader in the newest epoch; nil if none does.
-func (c *Cluster) lead(ctx context.Context, ignored ...*Node) (*Node, replication.Status) {
-	var best *Node
-	var of replication.Status
-	for _, n := range c.Nodes {
-		if !n.up() || slices.Contains(ignored, n) {
-			continue
-		}
-		ctx, cancel := context.WithTimeout(ctx, time.Second)
-		s, _, ok := c.Status(ctx, n)
-		cancel()
-		if ok && s.Role == replication.Leader && (best == nil || s.Epoch > of.Epoch) {
-			best = n
-			of = s
-		}
+func (c *Cluster) watch() Watch[Node] {
+	return Watch[Node]{
+		Mode:       c.Spec.Mode(),
+		Name:       c.Spec.name(),
+		NameServer: c.NameServer,
+		Client:     c.client,
+		SlowLinks:  c.Spec.Network.BytesPerS != 0,
+		Pause:      5 * time.Millisecond,
+		Nodes:      c.Nodes,
+		Addr:       func(n *Node) string { return n.Addr },
+		Up:         (*Node).up,
+		Status: func(ctx context.Context, n *Node) (replication.Status, bool) {
+			ctx, cancel := context.WithTimeout(ctx, time.Second)
+			defer cancel()
+			s, _, ok := c.Status(ctx, n)
+			return s, ok
+		},
+		Failed: c.failed,
 	}
-	return best, of
 }
 
 // Leader returns the node that takes messages, waiting until one does.
@@ -189,88 +188,25 @@ func (c *Cluster) Leader(ctx context.Context) (*Node, error) {
 
 // LeaderBeside is [Cluster.Leader] for all nodes but one.
 func (c *Cluster) LeaderBeside(ctx context.Context, ignored *Node) (leader *Node, err error) {
-	err = c.await(ctx, "a leader", func() (bool, string) {
-		leader, _ = c.lead(ctx, ignored)
-		return leader != nil, noLeader
-	})
+	leader, _, err = c.watch().Leader(ctx, ignored)
 	return leader, err
 }
 
 // AwaitInSync returns when a node leads, the NameServer lists it as master, and all other running nodes are connected
 // and in sync. A pair with automatic failover must also have a witness.
 func (c *Cluster) AwaitInSync(ctx context.Context) error {
-	return c.await(ctx, "replicas in sync", func() (bool, string) {
-		leader, s := c.lead(ctx)
-		if leader == nil {
-			return false, noLeader
-		}
-
-		var info protocol.ClusterInfo
-		req := protocol.NewRequest(protocol.RequestGetBrokerClusterInfo)
-		if err := Ask(ctx, c.client, c.NameServer, req, &info); err != nil {
-			return false, err.Error()
-		}
-		if said := info.BrokerAddrTable[c.Spec.name()].BrokerAddrs[0]; said != leader.Addr {
-			return false, fmt.Sprintf("%s leads and the NameServer says %q", leader.Addr, said)
-		}
-
-		// A node that is down cannot be in sync, so do not wait for it.
-		want := len(c.Nodes) - 1
-		have := 0
-		for _, n := range c.Nodes {
-			if n != leader && !n.up() {
-				want--
-			}
-		}
-		for _, p := range s.Peers {
-			if p.InSync && p.Quiet >= 0 {
-				have++
-			}
-		}
-		if want > 0 && have >= want {
-			return c.paired(ctx)
-		}
-		return have >= want, fmt.Sprintf("%s leads, %d of %d replicas in sync: %+v",
-			leader.ID, have, want, s.Peers)
-	})
+	w := c.watch()
+	return w.Await(ctx, "replicas in sync", func() (bool, string) { return w.InSync(ctx) })
 }
 
 // CaughtUp returns when every replica that runs holds what the leader had written when this was called.
 func (c *Cluster) CaughtUp(ctx context.Context) error {
-	if len(c.Nodes) == 1 {
-		return nil
-	}
-	var end int64
-	if err := c.await(ctx, "a leader", func() (bool, string) {
-		leader, s := c.lead(ctx)
-		end = s.Written
-		return leader != nil, noLeader
-	}); err != nil {
-		return err
-	}
-	// Behind a slow link that can take long, so wait for as long as they get further.
-	var held int64
-	for before := int64(-1); ; before = held {
-		err := c.await(ctx, "replicas to catch up", func() (bool, string) {
-			_, s := c.lead(ctx)
-			behind := false
-			for _, p := range s.Peers {
-				if p.Quiet >= 0 && p.Written < end && !c.ended(p) {
-					behind = true
-					held = max(held, p.Written)
-				}
-			}
-			return !behind && len(s.Peers) > 0, fmt.Sprintf("they hold %+v, the leader had %d", s.Peers, end)
-		})
-		if err == nil || held == before || c.Spec.Network.BytesPerS == 0 {
-			return err
-		}
-	}
+	return c.watch().CaughtUp(ctx)
 }
 
 // Dispatched waits until the queues of a node have all that its log holds.
 func (c *Cluster) Dispatched(ctx context.Context, n *Node) error {
-	return c.await(ctx, "queues", func() (bool, string) {
+	return c.watch().Await(ctx, "queues", func() (bool, string) {
 		table, err := RuntimeInfo(ctx, c.client, n.Addr)
 		if err != nil {
 			return false, err.Error()
@@ -280,27 +216,14 @@ func (c *Cluster) Dispatched(ctx context.Context, n *Node) error {
 	})
 }
 
-// ended reports whether the process of a peer has ended. A new leader does not report that.
-func (c *Cluster) ended(p replication.Peer) bool {
-	return slices.ContainsFunc(c.Nodes, func(n *Node) bool {
-		return n.Addr == p.Client && !n.up()
-	})
-}
-
-// await polls ask until it reports ok, for at most openTimeout. It fails at once if a broker has exited with an error.
-func (c *Cluster) await(ctx context.Context, what string, ask func() (ok bool, why string)) error {
-	return repeat.Until(ctx, openTimeout, 5*time.Millisecond, func() error {
-		ok, why := ask()
-		if ok {
-			return nil
+// failed returns an error if a broker has exited with one.
+func (c *Cluster) failed() error {
+	for _, n := range c.Nodes {
+		if n.Process != nil && !n.Running() && n.ExitCode() > 0 {
+			return fmt.Errorf("%s: %w", n.ID, n.ended())
 		}
-		for _, n := range c.Nodes {
-			if n.Process != nil && !n.Running() && n.ExitCode() > 0 {
-				return repeat.Final(fmt.Errorf("waiting for %s: %s: %w", what, n.ID, n.ended()))
-			}
-		}
-		return fmt.Errorf("waiting for %s: %s", what, why)
-	})
+	}
+	return nil
 }
 
 // PIDs are the processes that run: the name server and the brokers.
@@ -345,7 +268,7 @@ func (c *Cluster) StopNodes() error {
 	var asked []*Process
 	if mode := c.Spec.Mode(); mode.Replicated() && !mode.FailsOver() && c.Spec.Placement == nil {
 		ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
-		leader, _ := c.lead(ctx)
+		leader, _ := c.watch().Lead(ctx)
 		cancel()
 		if leader != nil {
 			errs = append(errs, leader.Stop(openTimeout))

@@ -9,6 +9,7 @@
 //	node.go     a place where a program of ours runs, stops and runs again
 //	cluster.go  name servers and the brokers around one log
 //	layout.go   their addresses and configuration, on one machine or several
+//	watch.go    waits for a leader and for replicas, also in package sim
 //	failover.go the state of a pair with automatic failover
 //	topics.go   makes the topics of a load, and visits their queues
 //	logs.go     compares the logs of replicas byte by byte

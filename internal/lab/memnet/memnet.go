@@ -169,6 +169,11 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return out, nil
 }
 
+// DialContext is [Host.Dial] with the signature of [net.Dialer].
+func (h *Host) DialContext(ctx context.Context, _, addr string) (net.Conn, error) {
+	return h.Dial(ctx, addr)
+}
+
 type listener struct {
 	net     *Net
 	at      netip.AddrPort

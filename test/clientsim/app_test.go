@@ -39,7 +39,7 @@ func (t *trial) newApp(rate int) *app {
 
 func (t *trial) newAppAt(ip string, rate int) *app {
 	l := &link{cluster: t.cluster, host: t.net.Host(ip), rtt: t.rtt, rate: rate, bufferPackets: pick(t.rng, 4, 16, 128)}
-	c, err := client.New(client.Options{NameServers: nameServer, IP: netip.MustParseAddr(ip), Dialer: l, Logger: t.log.With("app", ip)})
+	c, err := client.New(client.Options{NameServers: t.nameServer, IP: netip.MustParseAddr(ip), Dialer: l, Logger: t.log.With("app", ip)})
 	must(err)
 	a := &app{t: t, ip: ip, link: l, client: c}
 	t.apps = append(t.apps, a)

@@ -3,40 +3,32 @@
 package clientsim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"rmq/broker"
 	"rmq/client"
 	"rmq/internal/lab/memnet"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/lab/sim"
 	"rmq/message"
-	"rmq/namesrv"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
+	"rmq/replication/modes"
 	"rmq/test/virtual"
 )
 
-const (
-	nameServerIP = "10.0.0.8"
-	nameServer   = nameServerIP + ":9876"
-	operatorIP   = "10.0.0.9"
-
-	// The keys of all brokers. Small files and no scrubber keep a run cheap.
-	commonKeys = "storePathRootDir=/store listenPort=10911 namesrvAddr=" + nameServer + " anonymousAdminFrom=" + operatorIP +
-		" mappedFileSizeCommitLog=2097152 mappedFileSizeConsumeQueue=20000 maxHashSlotNum=1000 maxIndexNum=20000 scrubEnable=false"
-)
-
-// cluster is a name server and brokers without slaves. Only the goroutine of a scenario changes it.
+// cluster is a name server and brokers. Only the goroutine of a scenario changes it.
 type cluster struct {
 	net          *memnet.Net
+	nameServer   string
+	conf         sim.Conf // of all brokers
 	log          *slog.Logger
 	nodes        []*node
 	operator     *virtual.Client // has no link in its way, and reaches frozen brokers too
@@ -45,16 +37,11 @@ type cluster struct {
 	sendRequests atomic.Int64
 }
 
-// node is the machine of a broker.
+// node is a broker: one machine, except in the scenario replicas.
 type node struct {
+	*sim.Cluster
 	c      *cluster
 	name   string
-	ip     string
-	keys   string
-	disk   *vfstest.Heap
-	before func(vfstest.Call) // sees each call to the disk; may be nil
-	host   *memnet.Host
-	broker *broker.Broker // nil after a kill
 	frozen atomic.Pointer[freeze]
 }
 
@@ -64,25 +51,24 @@ type freeze struct {
 	over  chan struct{}
 }
 
-func noEnv(string) string { return "" }
-
 func newCluster(rng *rand.Rand, log *slog.Logger) *cluster {
-	c := &cluster{net: memnet.New(), log: log, limitBytes: pick(rng, 32<<10, 64<<10, 64<<10, 1<<20)}
-	c.operator = virtual.NewClient(c.net.Host(operatorIP), nil)
-	s, _, err := namesrv.LoadConfig(namesrv.LoadOptions{Text: []byte("bindAddress=" + nameServerIP), Getenv: noEnv})
-	must(err)
-	_, err = namesrv.Start(context.Background(), namesrv.Options{Settings: s, FS: vfstest.NewHeap(), Listen: c.net.Host(nameServerIP).Listen})
-	must(err)
+	c := &cluster{log: log, limitBytes: pick(rng, 32<<10, 64<<10, 64<<10, 1<<20)}
+	c.conf = sim.Conf{
+		"mappedFileSizeCommitLog": "2097152",
+		"maxIndexNum":             "20000",
+		"scrubEnable":             "false", // to keep a run cheap
+		"maxMessageSize":          strconv.Itoa(c.limitBytes),
 
-	// With a ratio of 0 every topic counts as old, so brokers do not start a new group at offset 0.
-	keys := fmt.Sprintf("maxMessageSize=%d accessMessageInMemoryMaxRatio=%d", c.limitBytes, pick(rng, 0, 0, 40))
-	for i := range pick(rng, 2, 2, 3) {
-		n := &node{c: c, name: fmt.Sprint("b", i+1), ip: fmt.Sprint("10.0.0.", i+1), disk: vfstest.NewHeap()}
-		n.keys = fmt.Sprintf("%s %s brokerName=%s brokerIP1=%s bindAddress=%s", commonKeys, keys, n.name, n.ip, n.ip)
-		c.nodes = append(c.nodes, n)
-		n.start()
+		// With a ratio of 0 every topic counts as old, so brokers do not start a new group at offset 0.
+		"accessMessageInMemoryMaxRatio": pick(rng, "0", "0", "40"),
 	}
-	c.note("%d brokers with %s", len(c.nodes), keys)
+	for range pick(rng, 2, 2, 3) {
+		c.addBroker(modes.None)
+	}
+	c.net = c.nodes[0].Net
+	c.nameServer = c.nodes[0].NameServer.Addr
+	c.operator = virtual.NewClient(c.net.Host(sim.ClientIP), nil)
+	c.note("%d brokers with %v", len(c.nodes), c.conf)
 	return c
 }
 
@@ -92,10 +78,15 @@ func (c *cluster) note(format string, args ...any) {
 }
 
 // ClientAddr implements [virtual.Node].
-func (n *node) ClientAddr() string { return n.ip + ":10911" }
+func (n *node) ClientAddr() string { return cmp.Or(n.Lead(), n.Nodes[0]).Addr }
 
-func (n *node) start() {
-	s, _, err := broker.LoadConfig(broker.LoadOptions{Text: []byte(strings.ReplaceAll(n.keys, " ", "\n")), Strict: true, Getenv: noEnv})
+// addBroker starts a broker in a replication mode. The first one brings the name server.
+func (c *cluster) addBroker(mode string) *node {
+	spec := sim.Spec{Repl: mode, Name: fmt.Sprint("b", len(c.nodes)+1), Conf: c.conf, Logger: c.log}
+	if len(c.nodes) > 0 {
+		spec.Beside = c.nodes[0].Cluster
+	}
+	machines, err := sim.New(forever, spec)
 	must(err)
 	count := broker.Interceptor{
 		Name: "count sends",
@@ -103,40 +94,25 @@ func (n *node) start() {
 			return code == protocol.RequestSendMessageV2 || code == protocol.RequestSendBatchMessage
 		},
 		Before: func(*remoting.Conn, *protocol.Command) *protocol.Command {
-			n.c.sendRequests.Add(1)
+			c.sendRequests.Add(1)
 			return nil
 		},
 	}
-	var disk vfs.FS = n.disk
-	if n.before != nil {
-		faulty := vfstest.NewFaulty(n.disk)
-		faulty.Before(n.before)
-		disk = faulty
+	for _, m := range machines.Nodes {
+		m.Options.Interceptors = []broker.Interceptor{count}
 	}
-	n.host = n.c.net.Host(n.ip)
-	n.broker, err = broker.New(broker.Options{
-		Settings:     s,
-		FS:           disk,
-		Dial:         n.host.Dial,
-		Listen:       n.host.Listen,
-		BootID:       n.name,
-		Logger:       n.c.log.With("node", n.name),
-		Interceptors: []broker.Interceptor{count},
-	})
-	must(err)
-	must(n.broker.Start(context.Background()))
+	must(machines.Launch(forever))
+	n := &node{Cluster: machines, c: c, name: spec.Name}
+	c.nodes = append(c.nodes, n)
+	return n
 }
 
-// kill ends the broker as kill -9 does.
+// kill ends the leader as kill -9 does.
 func (n *node) kill() {
-	if n.broker == nil {
-		return
+	if leader := n.Lead(); leader != nil {
+		n.c.note("kill %s", n.name)
+		leader.Kill()
 	}
-	n.c.note("kill %s", n.name)
-	n.host.Down()
-	n.disk = n.disk.KillImage()
-	go n.broker.Shutdown(canceled())
-	n.broker = nil
 }
 
 func (n *node) freeze(dials bool) {
@@ -151,9 +127,9 @@ func (c *cluster) heal() {
 			c.note("thaw %s", n.name)
 			close(f.over)
 		}
-		if n.broker == nil {
+		if slices.ContainsFunc(n.Nodes, func(m *sim.Node) bool { return !m.Running() }) {
 			c.note("restart %s", n.name)
-			n.start()
+			must(n.Launch(forever))
 		}
 	}
 }
@@ -161,7 +137,7 @@ func (c *cluster) heal() {
 // freezeAt returns the freeze of the server at addr, or nil.
 func (c *cluster) freezeAt(addr string) *freeze {
 	for _, n := range c.nodes {
-		if n.ClientAddr() == addr {
+		if n.Nodes[0].Addr == addr {
 			return n.frozen.Load()
 		}
 	}

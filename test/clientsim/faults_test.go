@@ -4,11 +4,11 @@ package clientsim
 
 import (
 	"fmt"
-	"strings"
 	"sync"
 	"time"
 
 	"rmq/client"
+	"rmq/replication/modes"
 )
 
 // longestWork is the time of the slowest handler. It spans a periodic commit.
@@ -265,9 +265,7 @@ func behindProxy(t *trial) {
 
 	n := tp.nodes[0]
 	n.kill()
-	const successorIP = "10.0.0.7"
-	n.keys = strings.ReplaceAll(n.keys, n.ip, successorIP)
-	n.ip = successorIP
+	must(n.Move(forever))
 	time.Sleep(time.Second)
 	t.heal()
 	time.Sleep(time.Second)
@@ -277,4 +275,28 @@ func behindProxy(t *trial) {
 	p.run(l)
 	t.settle()
 	p.checkNoFailure("behind a proxy")
+}
+
+// replicas kills the leader of a further broker under a producer and a group. Consecutive seeds go through all modes.
+func replicas(t *trial) {
+	names := modes.Names()
+	mode := names[t.seed%uint64(len(names))]
+	t.note("replication mode %s", mode)
+	n := t.addBroker(mode)
+	tp := t.newTopic("Replicas", []*node{n}, pick(t.rng, 1, 4))
+	t.pour(tp, len(tp.queues), []byte("history"), 0)
+	c := newCrew(t, "a", tp)
+	p := t.newApp(fastLink).newProducer(tp, t.oneIn(2), defaultCompression)
+	l := t.drawLoad(80, 20*time.Second)
+	var loads sync.WaitGroup
+	loads.Go(func() { p.run(l) })
+
+	time.Sleep(6 * time.Second) // for the first offsets of the group, as in churn
+	t.sleepUpTo(4 * time.Second)
+	n.kill()
+	t.sleepUpTo(10 * time.Second)
+	t.heal()
+	loads.Wait()
+	t.settle()
+	c.checkDelivered()
 }

@@ -11,6 +11,8 @@ import (
 	"runtime/pprof"
 	"sync"
 	"time"
+
+	"rmq/internal/lab/labtest"
 )
 
 // point is a part of the contract.
@@ -51,13 +53,18 @@ var scenarios = []struct {
 	{"send-quota", sendQuota, 1},
 	{"receive-quota", receiveQuota, 0},
 	{"proxy", behindProxy, 1},
-	{"slow-broker", slowBroker, 0}, // last, since it leaves a broker with sync flush
+	{"slow-broker", slowBroker, 0}, // it leaves a broker with sync flush, which no later scenario uses
+	{"replicas", replicas, wholeSuite},
 }
+
+// wholeSuite is the parity of a scenario that every seed runs, but not in the short form.
+const wholeSuite = 2
 
 // trial is one run of a scenario.
 type trial struct {
 	*cluster
 	name string
+	seed uint64
 	dir  string     // for the offsets of broadcasting consumers
 	rng  *rand.Rand // only for the goroutine of the scenario
 	rtt  time.Duration
@@ -77,12 +84,14 @@ func simulate(seed uint64, dir string) {
 	}
 	c := newCluster(rand.New(rand.NewPCG(seed, 0)), log)
 	for i, s := range scenarios {
-		if only := os.Getenv("RMQ_CELLS"); only != s.name && (only != "" || seed%2 != s.parity) {
+		due := seed%2 == s.parity || s.parity == wholeSuite && labtest.Full()
+		if only := os.Getenv("RMQ_CELLS"); only != s.name && (only != "" || !due) {
 			continue
 		}
 		t := &trial{
 			cluster:  c,
 			name:     s.name,
+			seed:     seed,
 			dir:      dir,
 			rng:      rand.New(rand.NewPCG(seed, uint64(i+1))),
 			calls:    map[string]int{},

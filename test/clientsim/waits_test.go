@@ -4,7 +4,6 @@ package clientsim
 
 import (
 	"fmt"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -77,10 +76,11 @@ func (n *node) restartWithSlowDisk(how slowness, slow *atomic.Bool) {
 	n.kill()
 	time.Sleep(time.Second) // for its connections to end
 	// One segment takes the whole scenario, since each new one costs further syncs.
-	n.disk = vfstest.NewHeap()
-	n.keys = strings.Replace(n.keys, "CommitLog=2097152", "CommitLog=12582912 flushDiskType=SYNC_FLUSH", 1)
-	n.keys = strings.Replace(n.keys, fmt.Sprint("maxMessageSize=", n.c.limitBytes), "", 1) // it would bound the throughput by key
-	n.before = func(c vfstest.Call) {
+	m := n.Nodes[0]
+	m.Disk = vfstest.NewHeap()
+	m.Conf.Set("mappedFileSizeCommitLog=12582912", "flushDiskType=SYNC_FLUSH")
+	delete(m.Conf, "maxMessageSize") // it would bound the throughput by key
+	delay := func(c vfstest.Call) {
 		switch {
 		case !slow.Load():
 		case c.Op == vfs.OpSync:
@@ -89,7 +89,12 @@ func (n *node) restartWithSlowDisk(how slowness, slow *atomic.Bool) {
 			time.Sleep(transferTime(int(c.Len), how.diskRate))
 		}
 	}
-	n.start()
+	m.Mount = func(disk vfs.FS) vfs.FS {
+		faulty := vfstest.NewFaulty(disk)
+		faulty.Before(delay)
+		return faulty
+	}
+	must(n.Launch(forever))
 }
 
 func (p *producer) checkNoFailure(where string) {

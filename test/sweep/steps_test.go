@@ -56,7 +56,7 @@ func tornEnd(w *world) {
 	w.send("T", 20)
 	time.Sleep(50 * time.Millisecond)
 	n := w.nodes[0]
-	end := n.broker.Load().Replication().Written
+	end := n.Status().Written
 	w.kill()
 	n.edit(n.segments()[end/segmentBytes], func(b []byte) { copy(b[end%segmentBytes:], b[:30]) })
 }
@@ -124,13 +124,13 @@ func (w *world) sendWaiting() (due time.Time) {
 
 // evict pads the log until only the bucket has the messages so far.
 func (w *world) evict() {
-	end := w.leader().broker.Load().Replication().Written
+	end := w.leader().Status().Written
 	w.createTopic("Padding")
 	w.pad("Padding", 50)
 	for _, n := range w.nodes {
 		must(retry(time.Second, func() error {
 			if first := n.segments()[0]; path.Base(first) < fmt.Sprintf("%020d", end) {
-				return fmt.Errorf("%s keeps %s", n.name, first)
+				return fmt.Errorf("%s keeps %s", n.ID, first)
 			}
 			return nil
 		}))
@@ -162,7 +162,7 @@ func ledByFirst(w *world) {
 func keylessLeader(w *world) {
 	w.in.finish()
 	for _, n := range w.nodes[1:] {
-		n.keys += " " + bucketKeys
+		n.set(bucketKeys)
 	}
 	idle(2 * time.Second)(w)
 	w.offerLead("n1")
@@ -180,14 +180,14 @@ func keylessLeader(w *world) {
 	time.Sleep(3 * time.Second)
 	last := w.nodes[0]
 	last.stop()
-	last.keys += " " + bucketKeys
+	last.set(bucketKeys)
 	last.start()
 }
 
 // runTool repeats a command until it succeeds, as an operator does, and starts the broker on the result after the fault.
 func (w *world) runTool(tool func(source storetool.Options) error) {
 	err := retry(restartPause, func() error {
-		err := tool(storetool.Options{FS: w.nodes[0].disk(), Dir: "/store"})
+		err := tool(storetool.Options{FS: w.nodes[0].mount(w.nodes[0].Disk), Dir: "/store"})
 		w.note("the tool exits: %v", err)
 		return err
 	})
@@ -200,9 +200,12 @@ func (w *world) runTool(tool func(source storetool.Options) error) {
 
 func convert(w *world) {
 	n := w.nodes[0]
-	n.keys = raft[0] + " dLegerPeers=n0-10.0.0.1:10912 storePathRootDir=/converted"
+	n.Conf.Set(raft.Keys("a", 0, []string{n.Peer})...)
+	n.Store = "/converted"
+	member, err := n.Settings()
+	must(err)
 	w.runTool(func(source storetool.Options) error {
-		_, err := broker.Convert(context.Background(), broker.ConvertOptions{Source: source, Member: n.settings().Get()})
+		_, err := broker.Convert(context.Background(), broker.ConvertOptions{Source: source, Member: member.Get()})
 		return err
 	})
 }
@@ -212,7 +215,7 @@ func repair(o storetool.RepairOptions) func(w *world) {
 		n := w.nodes[0]
 		w.runTool(func(source storetool.Options) error {
 			if !o.InPlace {
-				must(n.heap.RemoveAll(o.To))
+				must(n.Disk.RemoveAll(o.To))
 			}
 			report, err := storetool.Repair(context.Background(), source, o)
 			if err != nil {
@@ -221,7 +224,7 @@ func repair(o storetool.RepairOptions) func(w *world) {
 			if !report.Verified.OK() {
 				return errors.New("the result has faults")
 			}
-			n.keys = "storePathRootDir=" + report.Dir
+			n.Store = report.Dir
 			return nil
 		})
 	}
@@ -231,7 +234,7 @@ const segmentBytes = 65536
 
 // segments returns the files of the log, oldest first.
 func (n *node) segments() []string {
-	return slices.DeleteFunc(filesBelow(n.heap, "/store"), func(name string) bool {
+	return slices.DeleteFunc(filesBelow(n.Disk, "/store"), func(name string) bool {
 		return !strings.Contains(name, "/commitlog/0")
 	})
 }
@@ -242,10 +245,10 @@ func (n *node) zeroSegment() {
 }
 
 func (n *node) edit(name string, change func(b []byte)) {
-	b, err := vfs.ReadFile(n.heap, name)
+	b, err := vfs.ReadFile(n.Disk, name)
 	must(err)
 	change(b)
-	f, err := n.heap.OpenFile(name, os.O_RDWR, 0)
+	f, err := n.Disk.OpenFile(name, os.O_RDWR, 0)
 	must(err)
 	_, err = f.WriteAt(b, 0)
 	must(errors.Join(err, f.Sync(), f.Close()))
@@ -265,6 +268,6 @@ func filesBelow(fsys vfs.FS, dir string) (names []string) {
 
 // matching returns the files of the first node and of the bucket whose names contain part.
 func (w *world) matching(part string) []string {
-	all := append(filesBelow(w.nodes[0].heap, "/store"), filesBelow(w.bucket, bucketDir)...)
+	all := append(filesBelow(w.nodes[0].Disk, "/store"), filesBelow(w.bucket, bucketDir)...)
 	return slices.DeleteFunc(all, func(name string) bool { return !strings.Contains(name, part) })
 }

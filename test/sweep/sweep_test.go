@@ -93,7 +93,7 @@ func selectCells(t *testing.T, seed uint64, pattern string) (cells []cell) {
 	require.NoError(t, err, "RMQ_CELLS")
 	faults, err := regexp.Compile(second)
 	require.NoError(t, err, "RMQ_CELLS")
-	for _, s := range scenarios {
+	for _, s := range slices.Concat(scenarios, inOtherModes()) {
 		if names.MatchString(s.name) {
 			t.Run(s.name, func(t *testing.T) { cells = append(cells, s.cells(t, seed)...) })
 		}
@@ -109,7 +109,7 @@ func selectCells(t *testing.T, seed uint64, pattern string) (cells []cell) {
 
 // cells prepares the scenario, and derives its cells from a clean run.
 func (s *scenario) cells(t *testing.T, seed uint64) (cells []cell) {
-	c := cell{scenario: s, image: emptyImage(len(s.nodes))}
+	c := cell{scenario: s, image: emptyImage(s.mode.Nodes)}
 	// With the seed of the cells, the names of their objects would collide with those of the image.
 	w, err := c.inWorld(t, ^seed, func(w *world) {
 		idle(5 * time.Second)(w)

@@ -77,7 +77,7 @@ func (w *world) lacks(got map[sent]bool, last error) error {
 }
 
 func (w *world) led() error {
-	if b := w.leader().broker.Load(); b == nil || !b.Leads() {
+	if !w.leader().Leads() {
 		return errors.New("unavailable: no node leads")
 	}
 	return nil
@@ -86,8 +86,8 @@ func (w *world) led() error {
 // serving returns nil if all nodes have started, and one leads.
 func (w *world) serving() error {
 	for _, n := range w.nodes {
-		if n.broker.Load() == nil {
-			return fmt.Errorf("unavailable: %s does not start", n.name)
+		if !n.Running() {
+			return fmt.Errorf("unavailable: %s does not start", n.ID)
 		}
 	}
 	return w.led()

@@ -3,26 +3,21 @@
 package sweep
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"rmq/broker"
-	"rmq/internal/config"
-	"rmq/internal/lab/memnet"
+	"rmq/internal/lab/sim"
 	"rmq/internal/run"
+	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/test/virtual"
 )
-
-// The keys of all nodes. Files are small; everything else has its default.
-const commonKeys = "storePathRootDir=/store brokerName=a listenPort=10911 haListenPort=10912 anonymousAdminFrom=10.0.0.9 " +
-	"mappedFileSizeCommitLog=65536 mappedFileSizeConsumeQueue=20000 maxHashSlotNum=1000 maxIndexNum=4000 maxMessageSize=16384"
 
 const (
 	// patience bounds every wait. It allows for the longest fault, and for the back-off after it.
@@ -39,27 +34,22 @@ type image struct {
 }
 
 func emptyImage(nodes int) *image {
-	newDisk := func() *vfstest.Heap {
-		h := vfstest.NewHeap()
-		h.SetClock(time.Now)
-		return h
-	}
-	img := &image{bucket: newDisk()}
+	img := &image{bucket: vfstest.NewHeap()}
 	for range nodes {
-		img.disks = append(img.disks, newDisk())
+		img.disks = append(img.disks, vfstest.NewHeap())
 	}
 	return img
 }
 
 // world is the nodes of one broker name, their bucket and their clients.
 type world struct {
-	net    *memnet.Net
-	nodes  []*node
-	bucket *vfstest.Heap
-	in     *injector
-	client *virtual.Client
-	acked  []sent
-	got    map[sent]bool // by the consumer group
+	cluster *sim.Cluster
+	nodes   []*node
+	bucket  *vfstest.Heap
+	in      *injector
+	client  *virtual.Client
+	acked   []sent
+	got     map[sent]bool // by the consumer group
 
 	log  *slog.Logger
 	text strings.Builder // of log, whose handler serialises the writes
@@ -67,32 +57,38 @@ type world struct {
 
 // node is a machine with a supervisor, which starts the broker again after a failed start or a failed store.
 type node struct {
-	w    *world
-	name string
-	ip   string
-	keys string // KEY=VALUE, separated by blanks; the last value of a key counts
-	heap *vfstest.Heap
+	*sim.Node
+	w *world
 
-	broker     atomic.Pointer[broker.Broker] // nil unless it serves
 	cancel     context.CancelFunc
 	supervisor sync.WaitGroup
 }
 
 func newWorld(s *scenario, img *image, f fault) *world {
 	time.Sleep(time.Until(img.now))
-	w := &world{net: memnet.New(), bucket: img.bucket.KillImage(), acked: slices.Clone(img.acked), got: map[sent]bool{}}
+	w := &world{bucket: img.bucket.KillImage(), acked: slices.Clone(img.acked), got: map[sent]bool{}}
 	w.log = slog.New(slog.NewTextHandler(&w.text, nil))
 	w.in = &injector{fault: f, note: w.note, counts: map[source]int{}}
-	w.client = virtual.NewClient(w.net.Host("10.0.0.9"), committer{})
-	for i, keys := range s.nodes {
-		w.nodes = append(w.nodes, &node{
-			w:      w,
-			name:   fmt.Sprint("n", i),
-			ip:     fmt.Sprint("10.0.0.", i+1),
-			keys:   s.keys + " " + keys,
-			heap:   img.disks[i].KillImage(),
-			cancel: func() {},
-		})
+
+	var err error
+	w.cluster, err = sim.New(context.Background(), sim.Spec{
+		Repl:         s.mode.Name,
+		Name:         "a",
+		Conf:         sim.Conf{"mappedFileSizeCommitLog": fmt.Sprint(segmentBytes), "maxMessageSize": "16384"},
+		Logger:       w.log,
+		NoNameServer: !s.mode.TakesOver, // it is only needed as a witness
+	})
+	must(err)
+	if ns := w.cluster.NameServer; ns != nil {
+		must(ns.Launch(context.Background()))
+	}
+	w.client = virtual.NewClient(w.cluster.Net.Host(sim.ClientIP), committer{})
+	for i, machine := range w.cluster.Nodes {
+		n := &node{Node: machine, w: w, cancel: func() {}}
+		n.Disk = img.disks[i].KillImage()
+		n.Mount = n.mount
+		n.set(s.keys)
+		w.nodes = append(w.nodes, n)
 	}
 	return w
 }
@@ -100,7 +96,7 @@ func newWorld(s *scenario, img *image, f fault) *world {
 func (w *world) image() *image {
 	img := &image{now: time.Now(), bucket: w.bucket, acked: w.acked}
 	for _, n := range w.nodes {
-		img.disks = append(img.disks, n.heap)
+		img.disks = append(img.disks, n.Disk)
 	}
 	return img
 }
@@ -132,65 +128,34 @@ func retry(pause time.Duration, f func() error) error {
 	}
 }
 
-// ClientAddr implements [virtual.Node].
-func (n *node) ClientAddr() string { return n.ip + ":10911" }
-
-func (n *node) disk() *disk {
-	return &disk{FS: n.heap, bucket: n.w.bucket, node: n.name, in: n.w.in}
+func (n *node) mount(heap vfs.FS) vfs.FS {
+	return &disk{FS: heap, bucket: n.w.bucket, node: n.ID, in: n.w.in}
 }
 
-func (n *node) settings() *broker.Settings {
-	values := map[string]string{"brokerIP1": n.ip, "bindAddress": n.ip}
-	for field := range strings.FieldsSeq(commonKeys + " " + n.keys) {
-		key, value, _ := strings.Cut(field, "=")
-		values[key] = value
-	}
-	var flags []config.Setting
-	for key, value := range values {
-		if value != "" {
-			flags = append(flags, config.Setting{Key: key, Value: value, From: config.FromFlag(key)})
-		}
-	}
-	s, _, err := broker.LoadConfig(broker.LoadOptions{Flags: flags, Strict: true, Getenv: func(string) string { return "" }})
-	must(err)
-	return s
-}
+// set configures the next start with KEY=VALUE, separated by blanks.
+func (n *node) set(keys string) { n.Conf.Set(strings.Fields(keys)...) }
 
 // start starts the supervisor. It does not wait, because the start of one broker may need another.
 func (n *node) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	n.cancel = cancel
-	o := broker.Options{Settings: n.settings(), FS: n.disk(), Logger: n.w.log.With("node", n.name), BootID: n.name}
 	n.supervisor.Go(func() {
 		for again := true; again; again = run.Sleep(ctx, restartPause, nil) {
-			n.w.note("%s exits: %v", n.name, n.serve(ctx, o))
+			n.w.note("%s exits: %v", n.ID, n.serve(ctx))
 		}
 	})
 }
 
 // serve is one process of a broker.
-func (n *node) serve(ctx context.Context, o broker.Options) error {
+func (n *node) serve(ctx context.Context) error {
 	ctx, exit := context.WithCancelCause(ctx)
 	defer exit(nil)
-	host := n.w.net.Host(n.ip)
-	defer host.Down()
-	o.Dial = host.Dial
-	o.Listen = host.Listen
-	o.Fatal = exit
-	b, err := broker.New(o)
-	if err != nil {
+	n.Options.Fatal = exit
+	if err := n.Launch(ctx); err != nil {
 		return err
 	}
-	if err := b.Start(ctx); err != nil {
-		return err
-	}
-	n.broker.Store(b)
 	<-ctx.Done()
-	n.broker.Store(nil)
-
-	limit, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	return b.Shutdown(limit)
+	return n.Stop()
 }
 
 func (n *node) stop() {
@@ -222,23 +187,15 @@ func (w *world) stopUntil(t time.Time) {
 func (w *world) close() {
 	w.stop()
 	w.client.Close()
+	must(w.cluster.Stop())
 }
 
 // kill leaves the disks and the bucket as kill -9 of all brokers does.
 func (w *world) kill() {
 	w.bucket = w.bucket.KillImage()
-	for _, n := range w.nodes {
-		n.heap = n.heap.KillImage()
-	}
+	w.cluster.Kill()
 	w.stop()
 }
 
-// leader returns the node that takes messages, or the first one if none does.
-func (w *world) leader() *node {
-	for _, n := range w.nodes {
-		if b := n.broker.Load(); b != nil && b.Leads() {
-			return n
-		}
-	}
-	return w.nodes[0]
-}
+// leader returns the node that leads, or the first one if none does.
+func (w *world) leader() *sim.Node { return cmp.Or(w.cluster.Lead(), w.nodes[0].Node) }

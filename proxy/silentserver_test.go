@@ -7,9 +7,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/sim"
 	"rmq/proxy/v2"
 	"rmq/remoting/protocol"
-	"rmq/test/local"
 )
 
 // Proves that a name server that never responds does not keep the port from asking the other one.
@@ -17,11 +17,9 @@ func TestSilentNameServer(t *testing.T) {
 	t.Parallel()
 	silent, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	ns, err := local.Namesrv(t.TempDir(), nil, nil)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, local.Stop(ns.Shutdown)) })
-	a := newPlace(t, "namesrvAddr", silent.Addr().String()+";"+ns.Addr().String(), "autoCreateTopicEnable", "false").start(t)
-	b := newPlace(t, "namesrvAddr", ns.Addr().String(), "brokerName", "broker-b").start(t)
+	ns := sim.StartNameServer(t, nil)
+	a := newPlace(t, "namesrvAddr", silent.Addr().String()+";"+ns.Addr, "autoCreateTopicEnable", "false").start(t)
+	b := newPlace(t, "namesrvAddr", ns.Addr, "brokerName", "broker-b").start(t)
 	t.Cleanup(func() { _ = silent.Close() }) // first, so that a does not wait for it when it stops
 	require.NoError(t, b.b.Topics.Put(t.Context(), protocol.NewTopicConfig("t", 1)))
 

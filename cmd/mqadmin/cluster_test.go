@@ -7,7 +7,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"maps"
 	"net/netip"
 	"os"
 	"os/exec"
@@ -24,12 +23,10 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker"
 	"rmq/client"
+	"rmq/internal/lab/sim"
 	"rmq/internal/overview"
-	"rmq/namesrv"
 	"rmq/remoting/protocol"
-	"rmq/test/local"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write what commands print into the scripts of testdata/cluster")
@@ -58,68 +55,9 @@ func TestClusterScripts(t *testing.T) {
 	})
 }
 
-// running is a name server with brokers, in this process.
-type running struct {
-	ns      *namesrv.NameServer
-	keys    map[string]string // more keys of the brokers
-	brokers []*broker.Broker  // nil once stopped
-	addrs   []string
-}
-
-// startCluster runs a name server and a broker for each name. more are keys for the brokers.
-func startCluster(dir string, more map[string]string, names ...string) (*running, error) {
-	ns, err := local.Namesrv(dir, nil, nil)
-	if err != nil {
-		return nil, err
-	}
-	r := &running{ns: ns, keys: more, brokers: make([]*broker.Broker, len(names)), addrs: make([]string, len(names))}
-	for i, name := range names {
-		if err := r.start(dir, i, name); err != nil {
-			return nil, errors.Join(err, r.stop())
-		}
-	}
-	return r, nil
-}
-
-// start runs the i-th broker at an address of its own, over the files that it has below dir.
-func (r *running) start(dir string, i int, name string) error {
-	port, err := local.Port()
-	if err != nil {
-		return err
-	}
-	keys := map[string]string{
-		"brokerName": name, "namesrvAddr": r.ns.Addr().String(), "mappedFileSizeCommitLog": strconv.Itoa(4 << 20), "mappedFileSizeConsumeQueue": "20000",
-		"maxHashSlotNum": "1000", "maxIndexNum": "4000", "maxMessageSize": "1048576", "diskMaxUsedSpaceRatio": "99",
-	}
-	maps.Copy(keys, r.keys)
-	b, err := local.Broker(filepath.Join(dir, name), port, keys, broker.Options{})
-	if err != nil {
-		return err
-	}
-	r.brokers[i], r.addrs[i] = b, fmt.Sprintf("127.0.0.1:%d", port)
-	return await(func() bool { known, _ := b.NameServers(); return known == 1 })
-}
-
-func (r *running) stopBroker(i int) error {
-	b := r.brokers[i]
-	r.brokers[i] = nil
-	if b == nil {
-		return nil
-	}
-	return local.Stop(b.Shutdown)
-}
-
-func (r *running) stop() error {
-	var errs []error
-	for i := range r.brokers {
-		errs = append(errs, r.stopBroker(i))
-	}
-	return errors.Join(append(errs, r.ns.Shutdown(context.Background()))...)
-}
-
-// await asks until the answer is yes.
+// await polls until yes. The pauses grow, because a poll may start a process.
 func await(yes func() bool) error {
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(5*time.Millisecond + time.Since(began)/4) {
 		if yes() {
 			return nil
 		}
@@ -131,7 +69,7 @@ func await(yes func() bool) error {
 // BROKER and, of the second broker, BROKER2. An argument KEY=VALUE configures all brokers.
 func cluster(ts *testscript.TestScript, _ bool, args []string) {
 	var names []string
-	more := map[string]string{}
+	more := sim.Conf{"mappedFileSizeCommitLog": "4194304", "maxMessageSize": "1048576", "diskMaxUsedSpaceRatio": "99"}
 	for _, arg := range args {
 		if key, value, ok := strings.Cut(arg, "="); ok {
 			more[key] = value
@@ -142,34 +80,41 @@ func cluster(ts *testscript.TestScript, _ bool, args []string) {
 	if len(names) == 0 {
 		names = []string{"broker-a"}
 	}
-	r, err := startCluster(ts.MkAbs("."), more, names...)
-	ts.Check(err)
-	ts.Defer(func() { ts.Check(r.stop()) })
-	clusters.Store(ts, r)
-	ts.Setenv("NAMESRV_ADDR", r.ns.Addr().String())
-	ts.Setenv("BROKER", r.addrs[0])
-	if len(r.addrs) > 1 {
-		ts.Setenv("BROKER2", r.addrs[1])
+	var all []*sim.Cluster
+	spec := sim.Spec{Conf: more, Dir: ts.MkAbs(".")}
+	for _, spec.Name = range names {
+		c, err := sim.Start(context.Background(), spec)
+		ts.Check(err)
+		ts.Defer(func() { ts.Check(c.Stop()) })
+		all = append(all, c)
+		spec.Beside = c
+	}
+	clusters.Store(ts, all)
+	ts.Setenv("NAMESRV_ADDR", all[0].NameServer.Addr)
+	ts.Setenv("BROKER", all[0].Nodes[0].Addr)
+	if len(all) > 1 {
+		ts.Setenv("BROKER2", all[1].Nodes[0].Addr)
 	}
 }
 
-var clusters sync.Map // *testscript.TestScript → *running
+var clusters sync.Map // *testscript.TestScript → []*sim.Cluster, one for each broker
 
 // stopbroker N ends the N-th broker of the script's cluster.
 func stopBroker(ts *testscript.TestScript, _ bool, args []string) {
 	i, err := strconv.Atoi(args[0])
 	ts.Check(err)
 	r, _ := clusters.Load(ts)
-	ts.Check(r.(*running).stopBroker(i - 1))
+	ts.Check(r.([]*sim.Cluster)[i-1].StopNodes())
 }
 
 // movebroker stops the first broker of the script's cluster and starts it at another address, as a container does. BROKER is the new one.
 func moveBroker(ts *testscript.TestScript, _ bool, _ []string) {
 	v, _ := clusters.Load(ts)
-	r := v.(*running)
-	ts.Check(r.stopBroker(0))
-	ts.Check(r.start(ts.MkAbs("."), 0, "broker-a"))
-	ts.Setenv("BROKER", r.addrs[0])
+	c := v.([]*sim.Cluster)[0]
+	ts.Check(c.StopNodes())
+	ts.Check(c.Move(context.Background()))
+	ts.Check(c.Launch(context.Background()))
+	ts.Setenv("BROKER", c.Nodes[0].Addr)
 }
 
 func member(ts *testscript.TestScript, instance string) *client.Client {
@@ -426,15 +371,14 @@ func TestColumns(t *testing.T) {
 
 // A command against a cluster ends within 50 ms; this shows what it takes.
 func BenchmarkTopicRoute(b *testing.B) {
-	r, err := startCluster(b.TempDir(), nil, "broker-a")
-	require.NoError(b, err)
-	defer func() { require.NoError(b, r.stop()) }()
+	c := sim.For(b, sim.Spec{Dir: b.TempDir()})
+	require.NoError(b, c.Launch(b.Context()))
 	exe, err := os.Executable()
 	require.NoError(b, err)
 	dir := b.TempDir()
 	require.NoError(b, os.Symlink(exe, filepath.Join(dir, "mqadmin")))
 	for b.Loop() {
-		out, err := exec.Command(filepath.Join(dir, "mqadmin"), "topicRoute", "-t", "TBW102", "-n", r.ns.Addr().String()).CombinedOutput()
+		out, err := exec.Command(filepath.Join(dir, "mqadmin"), "topicRoute", "-t", "TBW102", "-n", c.NameServer.Addr).CombinedOutput()
 		require.NoError(b, err, "%s", out)
 	}
 }

@@ -52,7 +52,7 @@ func startStepped(t *testing.T, sample string, sinceDue time.Duration) (*sampleB
 	clock.Step(time.Until(waiting.Due) + sinceDue)
 	e.Nodes = map[string]map[string]string{"broker": waiting.Keys}
 	c := e.newCluster(t, dir)
-	c.options.Clock = clock.Now
+	c.nodes["broker"].Options.Clock = clock.Now
 	c.start("broker")
 	c.eventually("the broker has a route", func() bool {
 		_, err := c.client.Admin().Route(t.Context(), "Later")

@@ -8,71 +8,57 @@ import (
 	"net"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker"
 	"rmq/client"
-	"rmq/test/local"
+	"rmq/internal/lab/sim"
+	"rmq/replication/modes"
 )
 
 // cluster runs today's brokers over the directories of a sample. A node has the name of its directory.
 type cluster struct {
-	t       *testing.T
-	want    *expected
-	dir     string
-	namesrv string
-	client  *client.Client
-	options broker.Options
-	ports   map[string]int
-	peers   []string // of a raft group
-	running map[string]*broker.Broker
+	*sim.Cluster
+	t      *testing.T
+	want   *expected
+	client *client.Client
+	nodes  map[string]*sim.Node
 }
 
 var quiet = slog.New(slog.DiscardHandler)
 
-func loopback(port int) string { return "127.0.0.1:" + strconv.Itoa(port) }
-
-func freePort(t *testing.T) int {
-	t.Helper()
-	port, err := local.Port()
-	require.NoError(t, err)
-	return port
-}
-
 // newCluster starts a name server and a client, but no broker.
 func (e *expected) newCluster(t *testing.T, dir string) *cluster {
 	t.Helper()
-	names, err := local.Namesrv(dir, nil, quiet)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, local.Stop(names.Shutdown)) })
-
-	c := &cluster{t: t, want: e, dir: dir, namesrv: names.Addr().String(), ports: map[string]int{}, running: map[string]*broker.Broker{}}
-	t.Cleanup(func() { c.stop(slices.Collect(maps.Keys(c.running))...) })
+	// The keys of the sample set the mode of a pair.
+	layout := map[int]string{1: modes.None, 2: modes.Async, 3: modes.Raft}[len(e.Nodes)]
+	c := &cluster{Cluster: sim.For(t, sim.Spec{Repl: layout, Name: "Sample", Dir: dir}), t: t, want: e, nodes: map[string]*sim.Node{}}
+	require.NoError(t, c.NameServer.Launch(t.Context()))
 	c.connect()
 
 	// Nodes know each other by the addresses that they had when the sample was written.
 	now := map[string]string{}
-	for name, keys := range e.Nodes {
-		c.ports[name] = freePort(t)
-		now[e.Replication[name]] = loopback(c.ports[name] + 2)
-		if len(c.peers) > 0 || keys["dLegerPeers"] == "" {
-			continue
-		}
+	for i, name := range slices.Sorted(maps.Keys(e.Nodes)) {
+		n := c.Nodes[i]
+		c.nodes[name] = n
+		now[e.Replication[name]] = n.Peer
+		keys := maps.Clone(e.Nodes[name])
 		for p := range strings.SplitSeq(keys["dLegerPeers"], ";") {
-			id, addr, _ := strings.Cut(p, "-")
-			now[addr] = loopback(freePort(t))
-			c.peers = append(c.peers, id+"-"+now[addr])
+			if addr, ok := strings.CutPrefix(p, name+"-"); ok {
+				now[addr] = n.Peer
+			}
 		}
-	}
-	c.options.Logger = quiet
-	c.options.BootID = "reader" // so that the machine which wrote a sample reads it like any other
-	c.options.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "tcp", cmp.Or(now[addr], addr))
+		delete(keys, "dLegerPeers")
+		maps.Copy(n.Conf, keys)
+		n.ID = name
+		n.Store = filepath.Join(dir, name)
+		n.Options.BootID = "reader" // so that the machine which wrote a sample reads it like any other
+		n.Options.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "tcp", cmp.Or(now[addr], addr))
+		}
 	}
 	return c
 }
@@ -80,38 +66,29 @@ func (e *expected) newCluster(t *testing.T, dir string) *cluster {
 // connect replaces the client by one without cached routes.
 func (c *cluster) connect() {
 	c.t.Helper()
-	fresh, err := client.New(client.Options{NameServers: c.namesrv, Timeout: patience, RouteInterval: 100 * time.Millisecond, Logger: quiet})
+	o := client.Options{NameServers: c.NameServer.Addr, Timeout: patience, RouteInterval: 100 * time.Millisecond, Logger: quiet}
+	fresh, err := client.New(o)
 	require.NoError(c.t, err)
-	c.t.Cleanup(func() { require.NoError(c.t, local.Stop(fresh.Close)) })
+	c.t.Cleanup(func() { require.NoError(c.t, sim.End(fresh.Close)) })
 	c.client = fresh
 }
 
-func (c *cluster) addr(name string) string { return loopback(c.ports[name]) }
+func (c *cluster) addr(name string) string { return c.nodes[name].Addr }
 
 func (c *cluster) node(name string) *sampleBroker {
-	return &sampleBroker{c.t, c.client, c.addr(name), c.running[name]}
+	return &sampleBroker{c.t, c.client, c.addr(name), c.nodes[name].Broker()}
 }
 
 func (c *cluster) start(names ...string) {
 	c.t.Helper()
 	for _, name := range names {
-		keys := maps.Clone(c.want.Nodes[name])
-		keys["namesrvAddr"] = c.namesrv
-		if len(c.peers) > 0 {
-			keys["dLegerPeers"] = strings.Join(c.peers, ";")
-		}
-		b, err := local.Broker(filepath.Join(c.dir, name), c.ports[name], keys, c.options)
-		require.NoError(c.t, err)
-		c.running[name] = b
+		require.NoError(c.t, c.nodes[name].Launch(c.t.Context()))
 	}
 }
 
-func (c *cluster) stop(names ...string) {
+func (c *cluster) stop(name string) {
 	c.t.Helper()
-	for _, name := range names {
-		require.NoError(c.t, local.Stop(c.running[name].Shutdown))
-		delete(c.running, name)
-	}
+	require.NoError(c.t, c.nodes[name].Stop())
 }
 
 func (c *cluster) eventually(what string, ok func() bool) {
@@ -119,29 +96,17 @@ func (c *cluster) eventually(what string, ok func() bool) {
 	require.Eventually(c.t, ok, patience, 10*time.Millisecond, what)
 }
 
-// leader returns the node that leads, or "".
-func (c *cluster) leader() string {
-	for name, b := range c.running {
-		if b.IsMaster() {
-			return name
-		}
-	}
-	return ""
-}
-
-func (c *cluster) awaitLeader() (name string) {
+func (c *cluster) awaitLeader() string {
 	c.t.Helper()
-	c.eventually("a node leads", func() bool {
-		name = c.leader()
-		return name != ""
-	})
-	return name
+	n, err := c.Leader(c.t.Context())
+	require.NoError(c.t, err)
+	return n.ID
 }
 
 // checkLeads waits until a node leads, and checks its messages and offsets.
 func (c *cluster) checkLeads(name string) {
 	c.t.Helper()
-	c.eventually(name+" leads", c.running[name].IsMaster)
+	c.eventually(name+" leads", c.nodes[name].Broker().IsMaster)
 	c.connect()
 	c.want.checkLeader(c.t, c.client, c.addr(name))
 }

@@ -26,8 +26,9 @@ func checkWaits(t *testing.T, sample string, names ...string) {
 	for _, name := range names {
 		c.start(name)
 		c.awaitPhase(name, witness.Waiting)
-		require.Empty(t, c.leader())
-		require.Contains(t, c.running[name].Replication().Why, "partner", name)
+		require.Nil(t, c.Lead())
+		require.False(t, c.nodes[name].Broker().IsMaster())
+		require.Contains(t, c.nodes[name].Broker().Replication().Why, "partner", name)
 		c.stop(name)
 	}
 }

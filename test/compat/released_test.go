@@ -266,16 +266,16 @@ func (e *expected) checkBrokers(t *testing.T, dir string) *sampleBroker {
 	c.start(names...)
 	c.checkLeads(c.awaitLeader())
 	switch {
-	case len(c.peers) > 0:
+	case c.Spec.Mode().HasMembers():
 		for _, id := range names {
-			if id == c.leader() {
+			if id == c.awaitLeader() {
 				continue
 			}
 			c.eventually(id+" leads", func() bool {
-				if at := c.leader(); at != "" && at != id {
-					_ = c.client.Admin().TransferLeader(ctx, c.addr(at), id) // it may have to catch up first
+				if at := c.Lead(); at != nil && at.ID != id {
+					_ = c.client.Admin().TransferLeader(ctx, at.Addr, id) // it may have to catch up first
 				}
-				return c.leader() == id
+				return c.nodes[id].Leads()
 			})
 			c.checkLeads(id)
 		}

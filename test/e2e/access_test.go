@@ -17,18 +17,18 @@ import (
 	"rmq/client"
 	"rmq/console"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/sim"
 	"rmq/message"
 	"rmq/namesrv"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 	"rmq/test/access"
-	"rmq/test/local"
 )
 
 // Proves for every request that a broker or a name server answers who may send it: strangers, users with and without the right, a super user, nodes.
 func TestAccess(t *testing.T) {
 	c := startClusterWith(t, access.Keys(), "broker-a")
-	addr := c.brokers["broker-a"].addr()
+	addr := c.brokers["broker-a"].Addr
 	access.Matrix(t, addr, "DefaultCluster", broker.Rights())
 	access.Matrix(t, c.NameServer, "*", namesrv.Rights())
 }
@@ -44,14 +44,14 @@ func TestUsersAreStored(t *testing.T) {
 		req := protocol.NewRequest(code)
 		req.Add("username", name)
 		req.Body = []byte(body)
-		resp, err := rpc.Call(t.Context(), c.brokers["broker-a"].addr(), req)
+		resp, err := rpc.Call(t.Context(), c.brokers["broker-a"].Addr, req)
 		require.NoError(t, err)
 		require.NoError(t, resp.Err())
 		return resp
 	}
 	ask(protocol.RequestAuthCreateUser, "alice", `{"password":"a secret"}`)
-	c.brokers["broker-a"].stop(t)
-	files, err := filepath.Glob(filepath.Join(c.dir, "broker-a", "config", "users.json*"))
+	require.NoError(t, c.brokers["broker-a"].Stop())
+	files, err := filepath.Glob(filepath.Join(c.brokers["broker-a"].Store, "config", "users.json*"))
 	require.NoError(t, err)
 	require.NotEmpty(t, files)
 	for _, name := range files {
@@ -59,7 +59,7 @@ func TestUsersAreStored(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, os.FileMode(0o600), info.Mode(), name)
 	}
-	c.start("broker-a")
+	require.NoError(t, c.brokers["broker-a"].Launch(t.Context()))
 	require.JSONEq(t, `{"username":"alice","userType":"Normal","userStatus":"enable"}`, string(ask(protocol.RequestAuthGetUser, "alice", "").Body))
 	require.Contains(t, string(ask(protocol.RequestAuthListUser, "", "").Body), `"root"`)
 }
@@ -79,7 +79,7 @@ func TestAccessBeginsLater(t *testing.T) {
 			req.Add(fields[i], fields[i+1])
 		}
 		req.Body = []byte(body)
-		resp, err := rpc.Call(t.Context(), b.addr(), req)
+		resp, err := rpc.Call(t.Context(), b.Addr, req)
 		require.NoError(t, err)
 		return resp
 	}
@@ -141,6 +141,6 @@ func TestConsoleOfProtectedCluster(t *testing.T) {
 			return strings.Contains(string(page), want)
 		})
 		s.Close()
-		require.NoError(t, local.Stop(con.Close))
+		require.NoError(t, sim.End(con.Close))
 	}
 }

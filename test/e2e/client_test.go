@@ -27,12 +27,12 @@ func TestBrokerRestart(t *testing.T) {
 	c.Consumer("T", in.Handle, func(o *client.PushConsumerOptions) { o.ErrorDelay = 100 * time.Millisecond })
 	acked := goclient.Produce(t, p, "T", 0, 50)
 	c.Awaits(in, acked, false)
-	c.brokers["broker-a"].stop(t)
+	require.NoError(t, c.brokers["broker-a"].Stop())
 	short, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	_, err := p.Send(short, &client.Message{Topic: "T", Body: []byte("nobody")})
 	require.Error(t, err)
-	c.start("broker-a")
+	require.NoError(t, c.brokers["broker-a"].Launch(t.Context()))
 	c.Eventually("send", func() bool {
 		_, err := p.Send(t.Context(), &client.Message{Topic: "T", Body: []byte("m0050")})
 		return err == nil

@@ -1,11 +1,8 @@
 package e2e
 
 import (
-	"fmt"
 	"log/slog"
 	"maps"
-	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -13,9 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
-	"rmq/broker"
+	"rmq/internal/lab/sim"
+	"rmq/replication/modes"
 	"rmq/test/goclient"
-	"rmq/test/local"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -26,16 +23,9 @@ const patience = time.Minute
 // cluster is a name server and brokers in this process, with files under a directory of the test.
 type cluster struct {
 	goclient.Cluster
-	dir     string
-	brokers map[string]*node
+	brokers map[string]*sim.Node
 	log     *slog.Logger
-	more    map[string]string // keys of the brokers and of the name server
-}
-
-type node struct {
-	*broker.Broker
-	port    int
-	stopped bool
+	more    sim.Conf // keys of the brokers and of the name server
 }
 
 func startCluster(t *testing.T, brokers ...string) *cluster {
@@ -45,51 +35,21 @@ func startCluster(t *testing.T, brokers ...string) *cluster {
 
 func startClusterWith(t *testing.T, more map[string]string, brokers ...string) *cluster {
 	t.Helper()
-	c := &cluster{Cluster: goclient.Cluster{T: t, Patience: patience}, dir: t.TempDir(), brokers: map[string]*node{}, log: slog.New(slog.DiscardHandler), more: more}
-	if testing.Verbose() {
-		c.log = slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
-	}
-	ns, err := local.Namesrv(c.dir, more, c.log)
-	require.NoError(t, err)
-	c.NameServer = ns.Addr().String()
-	t.Cleanup(func() { // after the clients, which are made later
-		for _, n := range c.brokers {
-			n.stop(t)
-		}
-		require.NoError(t, local.Stop(ns.Shutdown))
-	})
+	c := &cluster{Cluster: goclient.Cluster{T: t, Patience: patience}, brokers: map[string]*sim.Node{}, log: sim.Warnings(t), more: more}
+	c.NameServer = sim.StartNameServer(t, more).Addr
 	for _, name := range brokers {
-		c.start(name)
+		c.add(name, modes.None)
 	}
 	return c
 }
 
-// start runs a broker of that name, again over the same files and port if it ran before. Delay levels take a second.
-func (c *cluster) start(name string) {
+// add starts a broker in a replication mode. Delay levels take a second.
+func (c *cluster) add(name, mode string) {
 	c.T.Helper()
-	n := c.brokers[name]
-	if n == nil {
-		port, err := local.Port()
-		require.NoError(c.T, err)
-		n = &node{port: port, stopped: true}
-		c.brokers[name], c.Brokers = n, append(c.Brokers, n.addr())
-	}
-	keys := map[string]string{
-		"brokerName": name, "namesrvAddr": c.NameServer, "mappedFileSizeCommitLog": strconv.Itoa(16 << 20), "mappedFileSizeConsumeQueue": "200000", "maxHashSlotNum": "1000",
-		"maxIndexNum": "4000", "messageDelayLevel": strings.TrimSpace(strings.Repeat("1s ", 18)),
-	}
-	maps.Copy(keys, c.more)
-	b, err := local.Broker(filepath.Join(c.dir, name), n.port, keys, broker.Options{Logger: c.log})
-	require.NoError(c.T, err)
-	n.Broker, n.stopped = b, false
+	conf := sim.Conf{"mappedFileSizeCommitLog": "16M", "messageDelayLevel": strings.TrimSpace(strings.Repeat("1s ", 18))}
+	maps.Copy(conf, c.more)
+	b := sim.For(c.T, sim.Spec{Repl: mode, Name: name, Conf: conf, Dir: c.T.TempDir(), NameServer: c.NameServer, Logger: c.log})
+	require.NoError(c.T, b.Launch(c.T.Context()))
+	c.brokers[name] = b.Nodes[0]
+	c.Brokers = append(c.Brokers, b.Nodes[0].Addr)
 }
-
-func (n *node) stop(t *testing.T) {
-	t.Helper()
-	if !n.stopped {
-		n.stopped = true
-		require.NoError(t, local.Stop(n.Shutdown))
-	}
-}
-
-func (n *node) addr() string { return fmt.Sprintf("127.0.0.1:%d", n.port) }

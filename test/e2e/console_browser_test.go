@@ -27,7 +27,7 @@ func TestConsoleInBrowser(t *testing.T) {
 	message := v.links("/messages?topic=Orders")[0]
 	_, group := v.read(v.http.Get(v.url + "/group?name=Shop"))
 	member := html.UnescapeString(regexp.MustCompile(`/client\?[^"]+`).FindString(group))
-	_, err := a.Invoke(t.Context(), c.brokers["broker-a"].addr(), protocol.RequestAuthCreateUser, &protocol.UserHeader{Username: "alice"}, []byte(`{"password":"secret"}`))
+	_, err := a.Invoke(t.Context(), c.brokers["broker-a"].Addr, protocol.RequestAuthCreateUser, &protocol.UserHeader{Username: "alice"}, []byte(`{"password":"secret"}`))
 	require.NoError(t, err)
 
 	b.do("Emulation.setTimezoneOverride", map[string]any{"timezoneId": "Asia/Shanghai"})
@@ -107,11 +107,11 @@ func TestConsoleInBrowser(t *testing.T) {
 
 	b.open(v.url + "/config")
 	require.Contains(t, b.press("set", map[string]string{"key": "autoCreateTopicEnable", "value": "false"}), "took autoCreateTopicEnable=false")
-	config, err := a.BrokerConfig(t.Context(), c.brokers["broker-a"].addr())
+	config, err := a.BrokerConfig(t.Context(), c.brokers["broker-a"].Addr)
 	require.NoError(t, err)
 	require.Equal(t, "false", config["autoCreateTopicEnable"])
 
-	c.brokers["broker-b"].stop(t)
+	require.NoError(t, c.brokers["broker-b"].Stop())
 	b.open(v.url + "/")
 	require.Contains(t, b.text(), "broker-b")
 	b.looks("cluster-fault")
@@ -162,12 +162,12 @@ func TestConsoleTeamsInBrowser(t *testing.T) {
 
 	const isOld = "refresh().then(() => !document.getElementById('old').hidden)"
 	require.Equal(t, false, b.eval(isOld))
-	c.brokers["broker-a"].stop(t)
+	require.NoError(t, c.brokers["broker-a"].Stop())
 	require.Equal(t, true, b.eval(isOld))
 	b.eval("document.querySelector('footer').id = 'kept'")
 	require.Equal(t, "kept", b.eval("refresh().then(() => document.querySelector('footer').id)"), "the time of the page")
 	b.looks("old")
-	c.start("broker-a")
+	require.NoError(t, c.brokers["broker-a"].Launch(t.Context()))
 	c.routed("%RETRY%blue-billing")
 	require.Equal(t, false, b.eval(isOld))
 

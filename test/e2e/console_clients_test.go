@@ -44,7 +44,7 @@ func TestConsoleTraces(t *testing.T) {
 	require.NoError(t, consumer.Close(t.Context()))
 	require.NoError(t, p.Close(t.Context()))
 
-	tree := regexp.MustCompile(`(?s)Producer Tracing\|succeeded\|.*\|127.0.0.1\|.*stored at ` + c.brokers["broker-a"].addr() + `\|` + sent.OffsetID +
+	tree := regexp.MustCompile(`(?s)Producer Tracing\|succeeded\|.*\|127.0.0.1\|.*stored at ` + c.brokers["broker-a"].Addr + `\|` + sent.OffsetID +
 		`.*Consumer group Watching.*\|first attempt\|failed\|.*\|retry 1\|succeeded\|`)
 	for _, find := range []string{sent.ID, "<b>key"} {
 		labtest.Eventually(t, patience, "the whole trace of "+find, func() bool { return tree.MatchString(v.page("/trace?find=" + url.QueryEscape(find))) })

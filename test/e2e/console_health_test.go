@@ -15,14 +15,14 @@ import (
 func TestConsoleNamesMissingMaster(t *testing.T) {
 	c := startCluster(t, "broker-a", "broker-b")
 	v := c.visit()
-	a, b := c.brokers["broker-a"].addr(), c.brokers["broker-b"].addr()
+	a, b := c.brokers["broker-a"].Addr, c.brokers["broker-b"].Addr
 	require.NoError(t, overview.Ask(t.Context(), c.Client().Admin(), b, protocol.RequestAuthCreateUser,
 		&protocol.UserHeader{Username: "eve"}, &protocol.UserInfo{Password: "eve-secret"}, nil))
 	for _, path := range []string{"/users", "/user?cluster=DefaultCluster&name=eve"} {
 		require.Contains(t, v.page(path), "user eve exists at "+b+" and not at "+a)
 	}
 
-	c.brokers["broker-b"].stop(t)
+	require.NoError(t, c.brokers["broker-b"].Stop())
 	labtest.Eventually(t, patience, "broker-b is missed", func() bool { return strings.Contains(v.page("/users"), "broker broker-b ") })
 	require.Contains(t, v.press("/users", "create", "cluster", "DefaultCluster", "user", "ann", "password", "ann-secret"), "repeat it later")
 	page := v.page("/")

@@ -10,25 +10,26 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/client"
+	"rmq/internal/freeport"
 	"rmq/internal/overview"
 	"rmq/proxy"
 	"rmq/proxy/v2"
 	"rmq/remoting/protocol"
+	"rmq/replication/modes"
 	"rmq/test/client5"
-	"rmq/test/local"
 )
 
 // startWithGRPC starts a cluster whose first broker serves the gRPC port, and returns the address of that port.
 func startWithGRPC(t *testing.T, brokers ...string) (*cluster, string) {
 	t.Helper()
-	port, err := local.Port()
+	port, err := freeport.Take(t.Context(), 1)
 	require.NoError(t, err)
 	c := startClusterWith(t, map[string]string{"grpcServerPort": strconv.Itoa(port)}, brokers[0])
 	c.more["grpcServerPort"] = "0"
 	for _, name := range brokers[1:] {
-		c.start(name)
+		c.add(name, modes.None)
 	}
-	s, err := proxy.Start(t.Context(), c.brokers[brokers[0]].Broker, c.log)
+	s, err := proxy.Start(t.Context(), c.brokers[brokers[0]].Broker(), c.log)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Shutdown()) })
 	return c, s.Addr().String()
@@ -40,7 +41,7 @@ func (c *cluster) fillPops(grpc string) {
 	t := c.T
 	ctx := t.Context()
 	a := c.Client().Admin()
-	addr := c.brokers["broker-a"].addr()
+	addr := c.brokers["broker-a"].Addr
 	require.NoError(t, a.CreateTopic(ctx, addr, protocol.NewTopicConfig("Jobs", 1), ""))
 	require.NoError(t, a.CreateTopic(ctx, addr, protocol.NewTopicConfig("Chats", 8), "+message.type=LITE,+lite.topic.expiration=60"))
 
@@ -114,7 +115,7 @@ func TestConsoleListsLaggingGroupsFirst(t *testing.T) {
 	c := startCluster(t, "broker-a")
 	v := c.visit()
 	a := c.Client().Admin()
-	addr := c.brokers["broker-a"].addr()
+	addr := c.brokers["broker-a"].Addr
 	var retries []*protocol.TopicConfig
 	for i := range 60 {
 		retries = append(retries, protocol.NewTopicConfig(fmt.Sprint("%RETRY%a", i), 1))
@@ -128,7 +129,7 @@ func TestConsoleListsLaggingGroupsFirst(t *testing.T) {
 	require.Regexp(t, `\|State\|?\n\|zebra\|`, v.page("/groups"))
 
 	// A broker that is registered and takes no connections.
-	port, err := local.Port()
+	port, err := freeport.Take(t.Context(), 1)
 	require.NoError(t, err)
 	down := &protocol.RegisterBrokerHeader{BrokerName: "down", BrokerAddr: fmt.Sprint("127.0.0.1:", port), ClusterName: "DefaultCluster"}
 	body := protocol.RegisterBrokerBody{TopicConfigSerializeWrapper: protocol.TopicConfigWrapper{TopicConfigTable: map[string]*protocol.TopicConfig{
@@ -143,6 +144,6 @@ func TestConsoleKeepsReadOnlyBrokerOut(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, "broker-a")
 	v := c.visit()
-	require.NoError(t, c.Client().Admin().UpdateBrokerConfig(t.Context(), c.brokers["broker-a"].addr(), map[string]string{"brokerPermission": "4"}))
+	require.NoError(t, c.Client().Admin().UpdateBrokerConfig(t.Context(), c.brokers["broker-a"].Addr, map[string]string{"brokerPermission": "4"}))
 	require.Contains(t, v.press("/", "add", "broker", "broker-a"), "is read-only by its own configuration")
 }

@@ -20,7 +20,7 @@ func (c *cluster) fillQuotas() {
 	t := c.T
 	ctx := t.Context()
 	a := c.Client().Admin()
-	addr := c.brokers["broker-a"].addr()
+	addr := c.brokers["broker-a"].Addr
 	require.NoError(t, a.CreateTopic(ctx, addr, protocol.NewTopicConfig("Calm", 1), "+quota.send.messages=1000"))
 	require.NoError(t, a.CreateTopic(ctx, addr, protocol.NewTopicConfig("Clicks", 1), "+quota.send.bytes=1"))
 	group := protocol.NewSubscriptionGroupConfig("Billing")
@@ -60,7 +60,7 @@ func TestConsoleQuotas(t *testing.T) {
 		return strings.Contains(v.page("/groups"), "|limited by its quota|")
 	})
 
-	at := `\|broker-a ` + c.brokers["broker-a"].addr()
+	at := `\|broker-a ` + c.brokers["broker-a"].Addr
 	topic := `\|Clicks Topic\|sending` + at + `\|–\|1 B\|[01] s\|[1-9]\|`
 	group := `\|Billing Consumer group\|receiving` + at + `\|50\|1 B\|\d+ s\|0\|`
 	page := v.page("/")

@@ -17,20 +17,21 @@ import (
 	"rmq/client"
 	"rmq/console"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/sim"
 	"rmq/internal/overview"
 	"rmq/remoting/protocol"
+	"rmq/replication/modes"
 	"rmq/test/access"
-	"rmq/test/local"
 )
 
 // teams is a cluster with access control. The users red and blue each have a topic with two messages, a trace, and a
 // consumer group with a dead letter, all named after them. Red may only publish and consume; blue may do everything with its own.
 type teams struct {
 	*cluster
-	root    *client.Admin
-	addr    string
-	first   map[string]*client.SendResult // the message that became a dead letter
-	logFile string                        // of the broker and the console
+	root   *client.Admin
+	addr   string
+	first  map[string]*client.SendResult // the message that became a dead letter
+	logged labtest.Text                  // of the broker and the console
 }
 
 func startTeams(t *testing.T) *teams {
@@ -39,13 +40,9 @@ func startTeams(t *testing.T) *teams {
 	keys["traceTopicEnable"] = "true"
 	keys["recallMessageEnable"] = "true"
 	c := &teams{cluster: startClusterWith(t, keys), first: map[string]*client.SendResult{}}
-	c.logFile = filepath.Join(c.dir, "log")
-	log, err := os.Create(c.logFile)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, log.Close()) })
-	c.log = slog.New(slog.NewTextHandler(log, nil))
-	c.start("broker-a")
-	c.addr = c.brokers["broker-a"].addr()
+	c.log = slog.New(slog.NewTextHandler(&c.logged, nil))
+	c.add("broker-a", modes.None)
+	c.addr = c.brokers["broker-a"].Addr
 	c.root = c.Client(func(o *client.Options) { o.Credentials = access.Root }).Admin()
 	c.routed(overview.TraceTopic)
 
@@ -134,13 +131,6 @@ func (c *teams) join(user, group, topic string) *client.Admin {
 	return a
 }
 
-func (c *teams) logged() string {
-	c.T.Helper()
-	text, err := os.ReadFile(c.logFile)
-	require.NoError(c.T, err)
-	return string(text)
-}
-
 func withSecret(o *console.Options) { o.Credentials = access.Node }
 
 // as returns a visitor who logs in as scripts do.
@@ -209,7 +199,7 @@ func TestConsoleTeams(t *testing.T) {
 	require.Contains(t, red.press("/dead?group=red-billing", "all", "group", "red-billing"), "again: 1")
 	require.Contains(t, blue.press("/topics", "make", "topic", "blue-new", "queues", "1", "cluster", "DefaultCluster"), "has 1 queues")
 	require.Contains(t, blue.press("/topic?name=blue-orders", "delete", "topic", "blue-orders", "again", "blue-orders"), "is deleted")
-	require.Contains(t, c.logged(), "request=DELETE_TOPIC_IN_BROKER user=blue")
+	require.Contains(t, c.logged.String(), "request=DELETE_TOPIC_IN_BROKER user=blue")
 
 	_, page := v.read(v.http.Get(red.url + "/topics"))
 	code, _ := v.read(v.http.PostForm(blue.url+"/topics", url.Values{"do": {"make"}, "token": {formToken.FindStringSubmatch(page)[1]}}))
@@ -219,8 +209,8 @@ func TestConsoleTeams(t *testing.T) {
 	require.NotContains(t, red.page("/topics"), "red-orders")
 	c.ask(protocol.RequestAuthDeleteUser, &protocol.UserHeader{Username: "red"}, nil)
 	require.Equal(t, http.StatusUnauthorized, red.status("/topics"))
-	require.Contains(t, c.logged(), `msg="console login failed" user=red`)
-	require.NotContains(t, c.logged(), "-secret")
+	require.Contains(t, c.logged.String(), `msg="console login failed" user=red`)
+	require.NotContains(t, c.logged.String(), "-secret")
 }
 
 // Proves that operators of the password file and users log in side by side, that policies judge the browser's address, and who gets profiles.
@@ -230,8 +220,8 @@ func TestConsoleLogins(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, []byte("olga:olga-secret\n"), 0o600))
 	olga := c.console(withSecret, func(o *console.Options) { o.PasswordFile = file }).as("olga")
 	require.Contains(t, olga.press("/topic?name=red-orders", "type", "topic", "red-orders", "type", "FIFO"), "takes messages")
-	require.Regexp(t, `request=UPDATE_AND_CREATE_TOPIC .*consoleLogin=olga`, c.logged())
-	require.Contains(t, c.logged(), "do=type user=olga")
+	require.Regexp(t, `request=UPDATE_AND_CREATE_TOPIC .*consoleLogin=olga`, c.logged.String())
+	require.Contains(t, c.logged.String(), "do=type user=olga")
 
 	con, err := console.New(console.Options{NameServers: []string{c.NameServer}, PasswordFile: file, Credentials: access.Node, UsersNeedTLS: true})
 	require.NoError(t, err)
@@ -260,14 +250,13 @@ func TestConsoleLogins(t *testing.T) {
 // need a right to the cluster.
 func TestConsoleLoginWithoutNameServer(t *testing.T) {
 	c := startTeams(t)
-	ns, err := local.Namesrv(t.TempDir(), nil, c.log)
-	require.NoError(t, err)
+	ns := sim.StartNameServer(t, nil)
 	v := c.console(withSecret, func(o *console.Options) {
-		o.NameServers = []string{ns.Addr().String()}
+		o.NameServers = []string{ns.Addr}
 		o.Broker = c.addr
 		o.UsersRequired = func() bool { return true }
 	})
-	require.NoError(t, local.Stop(ns.Shutdown))
+	require.NoError(t, ns.Stop())
 
 	require.Equal(t, http.StatusUnauthorized, v.status("/"))
 	require.Regexp(t, `(?s)Critical.*What to do`, v.as("root").page("/"))

@@ -18,8 +18,8 @@ import (
 	"rmq/client"
 	"rmq/console"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/sim"
 	"rmq/test/goclient"
-	"rmq/test/local"
 )
 
 // visitor reads the console of a cluster as a browser without scripts does.
@@ -48,7 +48,7 @@ func (c *cluster) console(change ...func(*console.Options)) *visitor {
 	s := httptest.NewServer(con)
 	c.T.Cleanup(func() {
 		s.Close()
-		require.NoError(c.T, local.Stop(con.Close))
+		require.NoError(c.T, sim.End(con.Close))
 	})
 	return &visitor{c.T, s.URL, s.Client()}
 }
@@ -114,8 +114,8 @@ func TestConsoleCluster(t *testing.T) {
 	c := startCluster(t, "broker-a", "broker-b")
 	v := c.visit()
 	page := v.page("/")
-	require.Regexp(t, `\|broker-a DefaultCluster\|master async\|`+c.brokers["broker-a"].addr()+`\|0\|0\|–\| ?\d+%\|(not yet|running|ok)[^|]*\|(ok|warning)\|`, page) // the disk of this host may be filling
-	require.Regexp(t, `\|broker-b DefaultCluster\|master async\|`+c.brokers["broker-b"].addr(), page)
+	require.Regexp(t, `\|broker-a DefaultCluster\|master async\|`+c.brokers["broker-a"].Addr+`\|0\|0\|–\| ?\d+%\|(not yet|running|ok)[^|]*\|(ok|warning)\|`, page) // the disk of this host may be filling
+	require.Regexp(t, `\|broker-b DefaultCluster\|master async\|`+c.brokers["broker-b"].Addr, page)
 
 	writable := func() (names []string) {
 		r, err := c.Client().Admin().Route(t.Context(), "Registered")
@@ -391,10 +391,10 @@ func TestConsoleDeadLetters(t *testing.T) {
 func TestConsoleConfig(t *testing.T) {
 	c := startCluster(t, "broker-a")
 	v := c.visit()
-	addr := c.brokers["broker-a"].addr()
+	addr := c.brokers["broker-a"].Addr
 	page := v.page("/config")
 	require.Contains(t, page, "|brokerName|broker-a|flag --brokerName|")
-	require.Contains(t, page, "|brokerRole|ASYNC_MASTER|default|")
+	require.Contains(t, page, "|flushDiskType|ASYNC_FLUSH|default|")
 	require.Contains(t, v.page("/config?find=broker-a"), "|brokerName|")
 	require.NotContains(t, v.page("/config?find=broker-a"), "|brokerRole|")
 	require.Contains(t, v.page("/config?node="+c.NameServer), "|kvConfigPath|")

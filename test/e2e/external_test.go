@@ -3,9 +3,8 @@ package e2e
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"net"
-	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -14,13 +13,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker"
 	"rmq/client"
-	lab "rmq/internal/lab/cluster"
+	"rmq/internal/freeport"
+	"rmq/internal/lab/sim"
 	"rmq/message"
 	"rmq/remoting/protocol"
+	"rmq/replication/modes"
 	"rmq/test/goclient"
-	"rmq/test/local"
 )
 
 // outside is a network on which only some addresses lead to a server. It implements [remoting.Dialer].
@@ -54,51 +53,34 @@ func TestExternalClientFollowsLeader(t *testing.T) {
 }
 
 func followLeaderFromOutside(t *testing.T, forwarding bool) {
-	dir := t.TempDir()
-	first, err := lab.FreePorts(t.Context(), 4) // three members, and the external port
+	port, err := freeport.Take(t.Context(), 1)
 	require.NoError(t, err)
-	ns, err := local.Namesrv(dir, map[string]string{"externalListenPort": strconv.Itoa(first + 3)}, slog.New(slog.DiscardHandler))
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, local.Stop(ns.Shutdown)) })
-	far := &outside{forwards: map[string]string{"127.0.0.2:9876": fmt.Sprintf("127.0.0.1:%d", first+3)}}
-
-	var nodes []*node
-	for i := range 3 {
-		port, err := local.Port()
-		require.NoError(t, err)
-		id := "n" + strconv.Itoa(i)
-		external := fmt.Sprintf("127.0.0.2:%d", 20911+i)
-		b, err := local.Broker(filepath.Join(dir, id), port, map[string]string{
-			"brokerName": "broker-a", "namesrvAddr": ns.Addr().String(), "externalAddress": external, "directClientsFrom": "local",
-			"enableDLegerCommitLog": "true", "dLegerGroup": "broker-a", "dLegerSelfId": id,
-			"dLegerPeers":             fmt.Sprintf("n0-127.0.0.1:%d;n1-127.0.0.1:%d;n2-127.0.0.1:%d", first, first+1, first+2),
-			"writeForwardingEnable":   strconv.FormatBool(forwarding),
-			"mappedFileSizeCommitLog": "16M", "maxHashSlotNum": "1000", "maxIndexNum": "4000",
-		}, broker.Options{})
-		require.NoError(t, err)
-		n := &node{Broker: b, port: port}
-		t.Cleanup(func() { n.stop(t) })
-		nodes = append(nodes, n)
-		far.forwards[external] = n.addr()
+	far := &outside{forwards: map[string]string{"127.0.0.2:9876": fmt.Sprint("127.0.0.1:", port)}}
+	conf := sim.Conf{"directClientsFrom": "local", "writeForwardingEnable": strconv.FormatBool(forwarding)}
+	group := sim.For(t, sim.Spec{Repl: modes.Raft, Conf: conf, Dir: t.TempDir()})
+	group.NameServer.Conf["externalListenPort"] = strconv.Itoa(port)
+	nodes := group.Nodes
+	for i, n := range nodes {
+		external := fmt.Sprint("127.0.0.2:", 20911+i)
+		n.Conf["externalAddress"] = external
+		far.forwards[external] = n.Addr
 	}
+	require.NoError(t, group.Launch(t.Context()))
 
-	c := &goclient.Cluster{T: t, NameServer: ns.Addr().String(), Patience: patience}
+	c := &goclient.Cluster{T: t, NameServer: group.NameServer.Addr, Patience: patience}
 	inside := c.Client().Admin()
-	leader := func() (at int) {
-		c.Eventually("a leader", func() bool {
+	leader := func() int {
+		require.NoError(t, group.AwaitInSync(t.Context()))
+		c.Eventually("a route with all members", func() bool {
 			route, err := inside.Route(t.Context(), "TBW102")
-			for i, n := range nodes {
-				if err == nil && n.Leads() && len(route.BrokerDatas[0].BrokerAddrs) == 3 && route.BrokerDatas[0].BrokerAddrs[0] == n.addr() {
-					at = i
-					return true
-				}
-			}
-			return false
+			return err == nil && len(route.BrokerDatas[0].BrokerAddrs) == len(nodes)
 		})
-		return at
+		n, err := group.Leader(t.Context())
+		require.NoError(t, err)
+		return slices.Index(nodes, n)
 	}
-	require.NoError(t, inside.CreateTopic(t.Context(), nodes[leader()].addr(), protocol.NewTopicConfig("T", 1), ""))
-	c.Brokers = []string{nodes[0].addr()} // one broker name
+	require.NoError(t, inside.CreateTopic(t.Context(), nodes[leader()].Addr, protocol.NewTopicConfig("T", 1), ""))
+	c.Brokers = []string{nodes[0].Addr} // one broker name
 	c.AwaitRoute("T")
 
 	// Without probes and polls, only a hint leads to the next leader.
@@ -120,8 +102,8 @@ func followLeaderFromOutside(t *testing.T, forwarding bool) {
 		at := leader()
 		next := (at + 1) % 3
 		c.Eventually("the lead is handed over", func() bool {
-			_ = inside.TransferLeader(t.Context(), nodes[at].addr(), "n"+strconv.Itoa(next)) // it may have to catch up first
-			return nodes[next].Leads() && nodes[at].LeaderAddr() == nodes[next].addr()
+			_ = inside.TransferLeader(t.Context(), nodes[at].Addr, nodes[next].ID) // it may have to catch up first
+			return nodes[next].Leads() && nodes[at].Broker().LeaderAddr() == nodes[next].Addr
 		})
 	}
 

@@ -19,7 +19,7 @@ import (
 // that a request without a reply ends in time.
 func TestRequestReply(t *testing.T) {
 	c := startCluster(t, "broker-a", "broker-b")
-	require.NoError(t, c.Client().Admin().CreateTopic(t.Context(), c.brokers["broker-a"].addr(), protocol.NewTopicConfig("Ask", 2), ""))
+	require.NoError(t, c.Client().Admin().CreateTopic(t.Context(), c.brokers["broker-a"].Addr, protocol.NewTopicConfig("Ask", 2), ""))
 	answers := c.Producer()
 	c.Consumer("Ask", func(ctx context.Context, msgs []*client.MessageExt) error {
 		for _, m := range msgs {

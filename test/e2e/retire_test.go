@@ -7,10 +7,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/sim"
 	"rmq/internal/overview"
 	"rmq/internal/userdiff"
 	"rmq/remoting/protocol"
-	"rmq/test/local"
 )
 
 // Proves that the wipeWritePerm of Apache's tool outlasts changes of topics but no restart, and a retirement also a restart and
@@ -42,13 +42,13 @@ func TestWipedAndRetiredBroker(t *testing.T) {
 	has("T", protocol.PermRead)
 
 	stop := func() (missed []string) {
-		c.brokers["a"].stop(t)
+		require.NoError(t, c.brokers["a"].Stop())
 		missed, err := userdiff.Absent(ctx, admin, "DefaultCluster")
 		require.NoError(t, err)
 		return missed
 	}
 	require.Equal(t, []string{"a"}, stop())
-	c.start("a")
+	require.NoError(t, c.brokers["a"].Launch(t.Context()))
 	has("T", protocol.PermRead|protocol.PermWrite)
 
 	_, err := admin.RetireBroker(ctx, "a")
@@ -56,11 +56,9 @@ func TestWipedAndRetiredBroker(t *testing.T) {
 	require.Empty(t, stop())
 	_, err = admin.RetireBroker(ctx, "a")
 	require.ErrorContains(t, err, "has not stored")
-	empty, err := local.Namesrv(t.TempDir(), nil, c.log)
-	require.NoError(t, err)
-	defer func() { require.NoError(t, local.Stop(empty.Shutdown)) }()
-	c.NameServer = empty.Addr().String()
-	c.start("a")
+	c.NameServer = sim.StartNameServer(t, nil).Addr
+	c.brokers["a"].Conf["namesrvAddr"] = c.NameServer
+	require.NoError(t, c.brokers["a"].Launch(t.Context()))
 	admin = c.Client().Admin()
 	has("T", protocol.PermRead)
 

@@ -2,8 +2,6 @@ package e2e
 
 import (
 	"fmt"
-	"path/filepath"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -11,23 +9,18 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker"
 	"rmq/client"
-	"rmq/test/local"
+	"rmq/internal/lab/labtest"
+	"rmq/replication/modes"
 )
 
 // Proves that a master which stops while producers send leaves none of them in doubt: what it does not store it refuses, and a producer gives up
 // at once where only a slave is left. All that was acknowledged is there when the master is back, and nothing else.
 func TestStopUnderLoad(t *testing.T) {
-	c := startClusterWith(t, map[string]string{"brokerRole": "ASYNC_MASTER"}, "broker-a")
+	labtest.NoRace(t, "it needs clients at full speed")
+	c := startCluster(t)
+	c.add("broker-a", modes.Async)
 	master := c.brokers["broker-a"]
-	port, err := local.Port()
-	require.NoError(t, err)
-	slave, err := local.Broker(filepath.Join(c.dir, "slave"), port, map[string]string{
-		"brokerName": "broker-a", "brokerRole": "SLAVE", "brokerId": "1", "namesrvAddr": c.NameServer, "haMasterAddress": "127.0.0.1:" + strconv.Itoa(master.port+2),
-	}, broker.Options{Logger: c.log})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, local.Stop(slave.Shutdown)) })
 	c.Topic("T", 4)
 	c.Eventually("route with the slave", func() bool {
 		r, err := c.Client().Admin().Route(t.Context(), "T")
@@ -70,7 +63,7 @@ func TestStopUnderLoad(t *testing.T) {
 		})
 	}
 	c.Eventually("messages", func() bool { return acked.Load() > 1000 })
-	master.stop(t)
+	require.NoError(t, master.Stop())
 	all.Wait()
 	close(fail)
 	for err := range fail {
@@ -81,7 +74,7 @@ func TestStopUnderLoad(t *testing.T) {
 		require.ErrorContains(t, err, "connection refused")
 	}
 
-	c.start("broker-a")
+	require.NoError(t, c.brokers["broker-a"].Launch(t.Context()))
 	c.Eventually("what was acknowledged", func() bool {
 		s, err := c.Client().Admin().TopicStats(t.Context(), "T")
 		if err != nil {

@@ -17,7 +17,7 @@ import (
 func TestTraces(t *testing.T) {
 	c := startCluster(t, "broker-a")
 	owner := c.Client()
-	require.NoError(t, owner.Admin().CreateTopic(t.Context(), c.brokers["broker-a"].addr(), protocol.NewTopicConfig("Traced", 2), ""))
+	require.NoError(t, owner.Admin().CreateTopic(t.Context(), c.brokers["broker-a"].Addr, protocol.NewTopicConfig("Traced", 2), ""))
 	p, err := owner.NewProducer(client.ProducerOptions{Group: "Tracing", Trace: true, Timeout: patience})
 	require.NoError(t, err)
 	sent, err := p.Send(t.Context(), &client.Message{Topic: "Traced", Body: []byte("x"), Keys: []string{"order-1"}})

@@ -19,7 +19,7 @@ func TestTransactions(t *testing.T) {
 	c := startCluster(t, "broker-a")
 	c.Topic("Tx", 1)
 	for key, value := range map[string]string{"transactionTimeOut": "100", "transactionCheckInterval": "20", "transactionCheckMax": "1000"} {
-		require.NoError(t, c.Client().Admin().UpdateBrokerConfig(t.Context(), c.brokers["broker-a"].addr(), map[string]string{key: value}))
+		require.NoError(t, c.Client().Admin().UpdateBrokerConfig(t.Context(), c.brokers["broker-a"].Addr, map[string]string{key: value}))
 	}
 	var mu sync.Mutex
 	got := map[string]int{}

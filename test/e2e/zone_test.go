@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/client"
+	"rmq/replication/modes"
 )
 
 // Proves that the Go client stays in the zone of its options, or in that of Apache's variables if they turn zone mode on.
@@ -13,7 +14,7 @@ func TestClientInZone(t *testing.T) {
 	c := startCluster(t)
 	for _, zone := range []string{"east", "west"} {
 		c.more = map[string]string{"zoneName": zone}
-		c.start(zone)
+		c.add(zone, modes.None)
 	}
 	c.Topic("T", 1)
 	t.Setenv("ROCKETMQ_ZONE", "east")

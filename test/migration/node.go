@@ -1,10 +1,10 @@
 package migration
 
 import (
-	"fmt"
+	"context"
 	"log/slog"
 	"maps"
-	"strings"
+	"slices"
 	"testing"
 	"time"
 
@@ -12,11 +12,9 @@ import (
 
 	"rmq/broker"
 	"rmq/engine/storetool"
-	"rmq/internal/config"
-	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
-	"rmq/replication"
-	"rmq/test/local"
+	"rmq/internal/lab/sim"
+	"rmq/replication/modes"
 )
 
 // ahead is how far the clock of a Node is ahead, so that all which [Write] has left is due.
@@ -29,54 +27,52 @@ type Node struct {
 	Keys           map[string]string
 	Ahead          time.Duration // of its clock
 	Log            labtest.Text
-	port           int
+
+	node    *sim.Node
+	cluster *sim.Cluster
 }
 
 // Namesrv starts a name server in this process.
 func Namesrv(t *testing.T) string {
 	t.Helper()
-	ns, err := local.Namesrv(t.TempDir(), nil, slog.New(slog.DiscardHandler))
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, local.Stop(ns.Shutdown)) })
-	return ns.Addr().String()
+	return sim.StartNameServer(t, nil).Addr
 }
 
 // NewNode prepares a broker on a directory. more are keys of the form key=value.
 func NewNode(t *testing.T, namesrv, dir string, more ...string) *Node {
 	t.Helper()
-	port, err := local.Port()
-	require.NoError(t, err)
-	n := &Node{Dir: dir, Keys: maps.Clone(Keys), Ahead: ahead, port: port}
-	own := []string{
-		"brokerName=broker-a", "namesrvAddr=" + namesrv, "transactionCheckInterval=20", "transactionCheckMax=1000000",
-	}
-	for _, pair := range append(own, more...) {
-		key, value, _ := strings.Cut(pair, "=")
-		n.Keys[key] = value
-	}
-	t.Cleanup(func() {
-		n.Stop(t)
-		if t.Failed() {
-			t.Logf("%s:\n%s", n.Addr(), n.Log.String())
-		}
-	})
+	n := prepare(t, modes.None, namesrv, more)[0]
+	n.Dir = dir
 	return n
 }
 
-// Addr is its address for clients.
-func (n *Node) Addr() string {
-	return fmt.Sprint("127.0.0.1:", n.port)
+// prepare lays out the nodes of a replication mode, with empty directories.
+func prepare(t *testing.T, mode, namesrv string, more []string) (all []*Node) {
+	t.Helper()
+	conf := sim.Conf(maps.Clone(Keys)).Set("transactionCheckInterval=20", "transactionCheckMax=1000000").Set(more...)
+	c := sim.For(t, sim.Spec{Repl: mode, Conf: conf, Dir: t.TempDir(), NameServer: namesrv})
+	for _, node := range c.Nodes {
+		n := &Node{Dir: node.Store, Keys: node.Conf, Ahead: ahead, node: node, cluster: c}
+		node.Options.Logger = slog.New(slog.NewTextHandler(&n.Log, nil))
+		node.Options.Clock = func() time.Time { return time.Now().Add(n.Ahead) }
+		t.Cleanup(func() {
+			if t.Failed() {
+				t.Logf("%s:\n%s", n.Addr(), n.Log.String())
+			}
+		})
+		all = append(all, n)
+	}
+	return all
 }
+
+// Addr is its address for clients.
+func (n *Node) Addr() string { return n.node.Addr }
 
 // TryStart starts the broker.
 func (n *Node) TryStart() error {
-	b, err := local.Broker(n.Dir, n.port, n.Keys, broker.Options{
-		Logger: slog.New(slog.NewTextHandler(&n.Log, nil)),
-		Clock:  func() time.Time { return time.Now().Add(n.Ahead) },
-	})
-	if err == nil {
-		n.Broker = b
-	}
+	n.node.Store = n.Dir
+	err := n.node.Launch(context.Background())
+	n.Broker = n.node.Broker()
 	return err
 }
 
@@ -89,38 +85,24 @@ func (n *Node) Start(t *testing.T) {
 // Stop stops the broker if it runs.
 func (n *Node) Stop(t *testing.T) {
 	t.Helper()
-	if n.Broker != nil {
-		require.NoError(t, local.Stop(n.Shutdown))
-		n.Broker = nil
-	}
+	require.NoError(t, n.node.Stop())
+	n.Broker = nil
 }
 
 // Group is a raft group of three.
 type Group []*Node
 
 // NewGroup prepares its members, with empty directories.
-func NewGroup(t *testing.T, namesrv string, more ...string) (g Group) {
+func NewGroup(t *testing.T, namesrv string, more ...string) Group {
 	t.Helper()
-	first, err := cluster.FreePorts(t.Context(), 3)
-	require.NoError(t, err)
-	peers := fmt.Sprintf("dLegerPeers=n0-127.0.0.1:%d;n1-127.0.0.1:%d;n2-127.0.0.1:%d", first, first+1, first+2)
-	for i := range 3 {
-		keys := []string{"enableDLegerCommitLog=true", "dLegerGroup=broker-a", peers, fmt.Sprint("dLegerSelfId=n", i)}
-		g = append(g, NewNode(t, namesrv, t.TempDir(), append(keys, more...)...))
-	}
-	return g
+	return prepare(t, modes.Raft, namesrv, more)
 }
 
 // Config returns the configuration of a member, for a conversion.
 func (n *Node) Config(t *testing.T) *broker.Config {
 	t.Helper()
-	keys := maps.Clone(n.Keys)
-	maps.Copy(keys, map[string]string{"storePathRootDir": n.Dir, "brokerIP1": "127.0.0.1", "listenPort": fmt.Sprint(n.port)})
-	var flags []config.Setting
-	for key, value := range keys {
-		flags = append(flags, config.Setting{Key: key, Value: value, From: config.FromFlag(key)})
-	}
-	s, _, err := broker.LoadConfig(broker.LoadOptions{Flags: flags})
+	n.node.Store = n.Dir
+	s, err := n.node.Settings()
 	require.NoError(t, err)
 	return s.Get()
 }
@@ -137,27 +119,14 @@ func (g Group) Convert(t *testing.T, source storetool.Options) *broker.Converted
 }
 
 // Leader waits until a member leads, and all that run have a vote and its log.
-func (g Group) Leader(t *testing.T) (leader *Node) {
+func (g Group) Leader(t *testing.T) *Node {
 	t.Helper()
-	labtest.Eventually(t, patience, "a leader with its followers", func() bool {
-		missing := -1
-		for _, n := range g {
-			if n.Broker == nil {
-				continue
-			}
-			missing++
-			if st := n.Replication(); st.Role == replication.Leader && n.IsMaster() {
-				leader = n
-				for _, p := range st.Peers {
-					if p.Voter && p.InSync && p.LagBytes == 0 {
-						missing--
-					}
-				}
-			}
-		}
-		return leader != nil && missing <= 0
-	})
-	return leader
+	c := g[0].cluster
+	require.NoError(t, c.AwaitInSync(t.Context()))
+	require.NoError(t, c.CaughtUp(t.Context()))
+	leader, err := c.Leader(t.Context())
+	require.NoError(t, err)
+	return g[slices.Index(c.Nodes, leader)]
 }
 
 // CheckGroup is Check at a group. A member that started empty does the work, and finds it finished after the next

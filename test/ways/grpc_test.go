@@ -24,6 +24,7 @@ import (
 
 	"rmq/proxy/v2"
 	"rmq/remoting/protocol"
+	"rmq/replication/modes"
 )
 
 // grpcClient starts as the official clients do: it asks for the route, and sends its settings.
@@ -70,7 +71,7 @@ func newGRPCClient(c *cell, topic string) *grpcClient {
 		for _, a := range q.Broker.Endpoints.Addresses {
 			addrs = append(addrs, fmt.Sprint(a.Host, ":", a.Port))
 		}
-		if c.forwarder || !c.follower {
+		if c.forwarder || !modes.Named(c.mode).Replicated() {
 			require.Equal(c.t, []string{c.grpc}, addrs, "the client can reach no other address")
 		}
 	}

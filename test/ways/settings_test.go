@@ -5,10 +5,8 @@ import (
 	"crypto/tls"
 	"fmt"
 	"io"
-	"log/slog"
 	"maps"
 	"net"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"rmq/auth"
@@ -24,38 +21,39 @@ import (
 	"rmq/client"
 	"rmq/internal/certs/certtest"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/sim"
 	"rmq/message"
 	"rmq/proxy"
 	"rmq/remoting/protocol"
-	"rmq/test/local"
+	"rmq/replication/modes"
 )
 
 // setting is a kind of cluster.
 type setting struct {
 	name      string
 	namespace string
-	tls       bool // enforced, with a certificate of its own
-	users     bool // the application is a user who may only send and consume
-	forwarder bool // clients reach the nodes through mapped ports
-	follower  bool // broker-a is a raft group, and clients call a follower
-	second    bool // topics are at broker-b as well
-	elsewhere bool // topics are only at broker-b; gRPC clients call broker-a
-	bucket    bool // messages leave the disk before they are received
+	mode      string // of broker-a; clients call a follower if that forwards requests
+	tls       bool   // enforced, with a certificate of its own
+	users     bool   // the application is a user who may only send and consume
+	forwarder bool   // clients reach the nodes through mapped ports
+	second    bool   // topics are at broker-b as well
+	elsewhere bool   // topics are only at broker-b; gRPC clients call broker-a
+	bucket    bool   // messages leave the disk before they are received
 }
 
 // The last two settings pair each of the others but the bucket with all.
 var settings = []setting{
-	{name: "plain"},
+	{name: "plain", mode: modes.None},
 	{name: "namespace", namespace: "shop"},
 	{name: "TLS", tls: true},
 	{name: "users", users: true},
 	{name: "forwarder", forwarder: true},
-	{name: "follower", follower: true},
+	{name: "follower", mode: modes.Raft},
 	{name: "two brokers", second: true},
 	{name: "other broker", second: true, elsewhere: true},
 	{name: "bucket", bucket: true},
-	{name: "all", namespace: "shop", tls: true, users: true, forwarder: true, follower: true, second: true},
-	{name: "all at other broker", namespace: "shop", tls: true, users: true, forwarder: true, follower: true, second: true, elsewhere: true},
+	{name: "all", namespace: "shop", tls: true, users: true, forwarder: true, mode: modes.Raft, second: true},
+	{name: "all at other broker", namespace: "shop", tls: true, users: true, forwarder: true, mode: modes.Raft, second: true, elsewhere: true},
 }
 
 var (
@@ -103,11 +101,7 @@ func (c *cluster) allHave(topic string) bool {
 }
 
 func (s setting) start(t *testing.T) *cluster {
-	log := slog.New(slog.DiscardHandler)
-	if testing.Verbose() {
-		log = slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
-	}
-	keys := map[string]string{}
+	keys := sim.Conf{}
 	options := client.Options{Timeout: patience}
 	if s.tls {
 		keys["tls.server.mode"] = "enforcing"
@@ -117,15 +111,13 @@ func (s setting) start(t *testing.T) *cluster {
 	if s.users {
 		keys["innerClientAuthenticationCredentials"] = `{"accessKey":"node","secretKey":"secret-3"}`
 	}
-	ns, err := local.Namesrv(t.TempDir(), keys, log)
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, local.Stop(ns.Shutdown)) })
-	options.NameServers = ns.Addr().String()
+	options.NameServers = sim.StartNameServer(t, keys).Addr
 
-	maps.Copy(keys, map[string]string{
-		"namesrvAddr": options.NameServers, "mappedFileSizeCommitLog": "4M", "maxHashSlotNum": "1000", "maxIndexNum": "4000",
-		"messageDelayLevel": "1s", "autoCreateTopicEnable": "false",
-	})
+	keys.Set("messageDelayLevel=1s", "autoCreateTopicEnable=false")
+	keys.Set("raftHeartbeatTimeout=2000", "controllerHeartBeatTimeoutMills=10000") // no election on a busy machine
+	if s.forwarder {
+		keys["brokerIP1"] = "127.0.0.2" // as with docker -p, a node announces an address at which it does not listen
+	}
 	if s.bucket {
 		maps.Copy(keys, map[string]string{
 			"tieredStoreFilePath": t.TempDir(), "tieredStoreGroupCommitSize": "32768", "tieredStoreGroupCommitTimeout": "50",
@@ -139,10 +131,10 @@ func (s setting) start(t *testing.T) *cluster {
 		keys["initAuthenticationUser"] = fmt.Sprintf(`{"username":%q,"password":%q}`, root.AccessKey, root.SecretKey)
 	}
 
-	a := s.startBroker(t, "broker-a", s.follower, keys, log)
+	a := s.startBroker(t, sim.Spec{Name: "broker-a", Repl: s.mode, Conf: keys, NameServer: options.NameServers})
 	c := &cluster{setting: s, holders: []*named{a}, grpc: a.grpc}
 	if s.second {
-		c.holders = append(c.holders, s.startBroker(t, "broker-b", false, keys, log))
+		c.holders = append(c.holders, s.startBroker(t, sim.Spec{Name: "broker-b", Conf: keys, NameServer: options.NameServers}))
 	}
 	connect := func(who auth.Credentials) *client.Client {
 		if s.users {
@@ -150,89 +142,49 @@ func (s setting) start(t *testing.T) *cluster {
 		}
 		cl, err := client.New(options)
 		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, local.Stop(cl.Close)) })
+		t.Cleanup(func() { require.NoError(t, sim.End(cl.Close)) })
 		return cl
 	}
 	c.admin = connect(root).Admin()
 	c.app = connect(app)
-	labtest.Eventually(t, patience, "all brokers are registered", func() bool {
-		masters, err := c.admin.Masters(t.Context(), "DefaultCluster")
-		return err == nil && len(masters) == len(c.holders)
-	})
 	if s.elsewhere {
 		c.holders = c.holders[1:]
 	}
 	return c
 }
 
-// startBroker starts one node, or a raft group of three.
-func (s setting) startBroker(t *testing.T, name string, group bool, shared map[string]string, log *slog.Logger) *named {
-	ports := make([]int, 1)
-	if group {
-		ports = make([]int, 3)
-	}
-	var peers []string
-	for i := range ports {
-		var err error
-		ports[i], err = local.Port()
-		require.NoError(t, err)
-		peers = append(peers, fmt.Sprintf("n%d-127.0.0.1:%d", i, ports[i]-1))
-	}
-
-	// As with docker -p, a node behind a forwarder announces an address at which it does not listen.
-	host := "127.0.0.1"
-	if s.forwarder {
-		host = "127.0.0.2"
-	}
-	b := &named{name: name}
-	dir := t.TempDir()
-
-	// The nodes stop together. The last of a group would otherwise wait in vain for a majority.
-	var stops []func()
-	t.Cleanup(func() {
-		var stopping sync.WaitGroup
-		for _, stop := range stops {
-			stopping.Go(stop)
-		}
-		stopping.Wait()
-	})
-	for i, port := range ports {
-		keys := maps.Clone(shared)
-		maps.Copy(keys, map[string]string{"brokerName": name, "brokerIP1": host, "grpcServerPort": strconv.Itoa(port + 1)})
-		if group {
-			maps.Copy(keys, map[string]string{
-				"enableDLegerCommitLog": "true", "dLegerGroup": name, "dLegerSelfId": fmt.Sprint("n", i), "dLegerPeers": strings.Join(peers, ";"),
-				"raftHeartbeatTimeout": "2000", // no election on a busy machine
-			})
-		}
+// startBroker starts the nodes of a broker, each with its gRPC port.
+func (s setting) startBroker(t *testing.T, spec sim.Spec) *named {
+	spec.Dir = t.TempDir()
+	c := sim.For(t, spec)
+	for _, n := range c.Nodes {
+		n.Conf["grpcServerPort"] = strconv.Itoa(n.Port - 1)
 		if s.forwarder {
-			forward(t, fmt.Sprint(host, ":", port), fmt.Sprint("127.0.0.1:", port))
+			forward(t, n.Addr, fmt.Sprint(n.IP, ":", n.Port))
 		}
-		node, err := local.Broker(filepath.Join(dir, strconv.Itoa(i)), port, keys, broker.Options{Logger: log})
-		require.NoError(t, err)
-		server, err := proxy.Start(t.Context(), node, log)
-		require.NoError(t, err)
-		stops = append(stops, func() {
-			assert.NoError(t, server.Shutdown())
-			assert.NoError(t, local.Stop(node.Shutdown))
-		})
-		b.nodes = append(b.nodes, node)
 	}
+	require.NoError(t, c.Launch(t.Context()))
+	leader, err := c.Leader(t.Context())
+	require.NoError(t, err)
 
-	leader := -1
-	labtest.Eventually(t, patience, "a node leads", func() bool {
-		leader = slices.IndexFunc(b.nodes, (*broker.Broker).Leads)
-		return leader >= 0
-	})
-	entry := (leader + 1) % len(ports)
-	b.leader = fmt.Sprint(host, ":", ports[leader])
-	b.entry = fmt.Sprint(host, ":", ports[entry])
-	b.grpc = fmt.Sprint("127.0.0.1:", ports[entry]+1)
+	b := &named{name: spec.Name, leader: leader.Addr}
+	entry := leader
+	for _, n := range c.Nodes {
+		server, err := proxy.Start(t.Context(), n.Broker(), n.Options.Logger)
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, server.Shutdown()) })
+		b.nodes = append(b.nodes, n.Broker())
+		if n != leader && spec.Mode().FailsOver() {
+			entry = n
+		}
+	}
+	b.entry = entry.Addr
+	b.grpc = fmt.Sprint(entry.IP, ":", entry.Port-1)
 	if s.forwarder {
 		b.grpc = forward(t, "127.0.0.1:0", b.grpc)
 	}
 	if s.users {
-		addUser(t, b.nodes[leader], b.nodes[entry])
+		addUser(t, leader.Broker(), entry.Broker())
 	}
 	return b
 }

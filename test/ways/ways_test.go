@@ -14,9 +14,10 @@ import (
 
 	"rmq/internal/lab/labtest"
 	"rmq/remoting/protocol"
+	"rmq/replication/modes"
 )
 
-const patience = 30 * time.Second
+const patience = time.Minute
 
 // note is a message as an application sees it.
 type note struct {
@@ -72,26 +73,42 @@ var empty = map[[2]string]string{
 // Proves each feature through each way in, in each setting. Every cell sends over both protocols.
 func TestWays(t *testing.T) {
 	for _, s := range settings {
-		t.Run(s.name, func(t *testing.T) {
-			t.Parallel()
-			c := s.start(t)
-
-			// The cells mostly wait, so they all run at once, whatever -parallel allows.
-			var cells sync.WaitGroup
-			for way := range ways {
-				for name, feature := range features {
-					if why := empty[[2]string{name, way}]; why != "" {
-						t.Logf("%s, %s: not run: %s", way, name, why)
-						continue
-					}
-					cells.Go(func() {
-						t.Run(way+"/"+name, func(t *testing.T) { feature(c.cell(t, way, name)) })
-					})
-				}
-			}
-			cells.Wait()
-		})
+		t.Run(s.name, s.run)
 	}
+}
+
+// Proves the same in each replication mode that no setting has.
+func TestWaysInOtherModes(t *testing.T) {
+	labtest.Long(t)
+	for _, mode := range modes.Names() {
+		if !slices.ContainsFunc(settings, func(s setting) bool { return s.mode == mode }) {
+			t.Run(mode, setting{mode: mode}.run)
+		}
+	}
+}
+
+func (s setting) run(t *testing.T) {
+	t.Parallel()
+	c := s.start(t)
+
+	// The cells mostly wait, so many run at once, whatever -parallel allows. With all at once on a busy machine,
+	// their TLS handshakes would outlast the time limits between brokers.
+	var cells sync.WaitGroup
+	running := make(chan struct{}, 12)
+	for way := range ways {
+		for name, feature := range features {
+			if why := empty[[2]string{name, way}]; why != "" {
+				t.Logf("%s, %s: not run: %s", way, name, why)
+				continue
+			}
+			running <- struct{}{}
+			cells.Go(func() {
+				defer func() { <-running }()
+				t.Run(way+"/"+name, func(t *testing.T) { feature(c.cell(t, way, name)) })
+			})
+		}
+	}
+	cells.Wait()
 }
 
 // cell is one feature through one way in one cluster, with a topic and a group of its own.
@@ -203,6 +220,8 @@ func (c *cell) evict() {
 		// Padding that outruns the upload would make each wait longer than the one before.
 		if position("tierBehindBytes") < 64<<10 {
 			remotingProducer{&padding}.send(note{body: strings.Repeat(".", 3000)})
+		} else {
+			time.Sleep(10 * time.Millisecond) // these polls are costly, and compete with the upload
 		}
 		return position("commitLogMinOffset") >= end
 	})

@@ -9,6 +9,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"log"
 	"maps"
 	"os"
@@ -17,11 +18,11 @@ import (
 	"time"
 
 	"rmq/broker"
+	"rmq/internal/lab/cluster"
 	"rmq/internal/steady/steadytest"
 	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
-	"rmq/test/local"
 )
 
 // waiting is the file waiting.json.
@@ -53,13 +54,31 @@ func main() {
 	}
 }
 
-func run(dir string, step time.Duration) error {
-	port, err := local.Port()
+// start starts a broker without a fixture, because the trees of the releases have different ones.
+func start(dir string, clock func() time.Time) (*broker.Broker, error) {
+	first, err := cluster.FreePorts(context.Background(), 4)
 	if err != nil {
-		return err
+		return nil, err
 	}
+	text := fmt.Appendf(nil, "brokerIP1=127.0.0.1\nbindAddress=127.0.0.1\nstorePathRootDir=%s\n", dir)
+	text = fmt.Appendf(text, "listenPort=%d\nhaListenPort=%d\n", first+2, first+3)
+	for key, value := range keys {
+		text = fmt.Appendf(text, "%s=%s\n", key, value)
+	}
+	s, _, err := broker.LoadConfig(broker.LoadOptions{Text: text, Strict: true, Getenv: func(string) string { return "" }})
+	if err != nil {
+		return nil, err
+	}
+	b, err := broker.New(broker.Options{Settings: s, Clock: clock})
+	if err != nil {
+		return nil, err
+	}
+	return b, b.Start(context.Background())
+}
+
+func run(dir string, step time.Duration) error {
 	var clock steadytest.Clock
-	b, err := local.Broker(dir+"/broker", port, keys, broker.Options{Clock: clock.Now})
+	b, err := start(dir+"/broker", clock.Now)
 	if err != nil {
 		return err
 	}
@@ -74,7 +93,7 @@ func run(dir string, step time.Duration) error {
 	}
 	err = send(b.Config().ClientAddr(), due.Add(-delay), waits) // the producer's clock is right already
 	clock.Step(step)
-	if err := errors.Join(err, local.Stop(b.Shutdown)); err != nil {
+	if err := errors.Join(err, b.Shutdown(context.Background())); err != nil {
 		return err
 	}
 	text, err := json.Marshal(waiting{Keys: keys, Due: due, Bodies: slices.Sorted(maps.Keys(waits))})

@@ -64,12 +64,13 @@ func TestRandomRestarts(t *testing.T) {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
 			t.Parallel()
 			w := &restartWorld{t: t, rng: rand.New(rand.NewPCG(seed, i)), x: newSender(seed)}
+			dir := t.TempDir() // before the nodes, so that it is removed after they close: a running store repairs its files
 			m := newNode(t, "a:0", both(syncMode, unsynced))
 			s := newNode(t, "a:1", both(unsynced, func(o *Options) { o.Slave, o.Master = true, m.o.Listen }))
 			w.nodes = []*node{m, s}
 			w.weak = w.nodes[i%2]
 			if i >= 2 {
-				w.drive = &drive{dir: t.TempDir()}
+				w.drive = &drive{dir: dir}
 				w.weak.o.Engine.Dir = w.drive.dir + "/store"
 				w.weak.wrap = func(vfs.FS) vfs.FS { return w.drive.open(t) }
 			}

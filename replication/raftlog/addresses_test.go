@@ -37,7 +37,7 @@ func (c *cluster) requireAddresses() {
 				assert.Equal(t, raft.Voter, s.Suffrage)
 			}
 		}
-	}, patience, 5*time.Millisecond)
+	}, patience, 50*time.Millisecond)
 	require.Positive(c.tb, c.send("t", 0, "after").QueueOffset)
 	c.same()
 }

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
@@ -324,6 +325,9 @@ func (c *cluster) leader() *Node {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		for _, n := range c.nodes {
+			if in := n.instance.Load(); in == nil || in.raft.State() != raft.Leader {
+				continue // Status decodes the membership, which is too costly for each poll
+			}
 			st := n.Status()
 			if st.Role == replication.Leader && (lead == nil || lead.Status().Epoch < st.Epoch) {
 				lead = n

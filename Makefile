@@ -110,6 +110,7 @@ LINT_TAGGED   = GO="$(GO)" tools/lint/tagged.sh
 lint: go-version ## go vet and the other linters of .golangci.yml, behind every build tag; the first run takes minutes
 	GOFLAGS="$$GOFLAGS -tags=clientsim" $(LINT)
 	cd examples/chain && $(LINT)
+	cd tools && $(LINT)
 	$(GO) vet $(addprefix ./,$(dir $(shell git ls-files '*.s')))
 	LINT="$(LINT)" $(LINT_TAGGED) all $(lastword $(RELEASED)) $(LINT_SUITES)
 	LINT="$(LINT) --disable=unused" $(LINT_TAGGED) changed $(lastword $(RELEASED)) $(LINT_VARIANTS)
@@ -120,6 +121,7 @@ fmt: ## format the code
 tidy: ## put go.mod in order
 	$(GO) mod tidy
 	$(GO) -C examples/chain mod tidy
+	$(GO) -C tools mod tidy
 	$(GO) -C tools/pulsar mod tidy
 	$(GO) -C tools/pebble mod tidy
 
@@ -136,8 +138,7 @@ generated: fmt tidy generate # none of them may change a committed file
 	@$(clean-tree)
 
 api: history ## compare the exported Go API with that of each release in RELEASED; fails on a break
-	$(GO) build -modfile=tools/go.mod -o $(BIN)/apidiff golang.org/x/exp/cmd/apidiff
-	RMQ_APIDIFF=$(CURDIR)/$(BIN)/apidiff RMQ_RELEASED="$(RELEASED)" $(GO) test -count=1 -timeout 30m ./test/api
+	GOGC=400 $(GO) -C tools test -count=1 ./api -releases='$(RELEASED)'
 
 compat-stores: go-version ## have each release in RELEASED that has none yet write the sample stores that test/compat opens
 	@set -e; tmp=$$(mktemp -d); trap 'rm -rf $$tmp' EXIT; for commit in $(RELEASED); do \

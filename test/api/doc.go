@@ -1,3 +1,2 @@
-// Package api proves that Go programs written against the last release still build, and that `go doc` shows the engine's
-// types. `make api` runs the tests that need the history of the repository.
+// Package api proves that `go doc` shows the fields and methods of the types that are aliases.
 package api

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"flag"
 	"maps"
 	"os"
 	"os/exec"
@@ -12,39 +13,28 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Proves that the exported API of every package outside internal, cmd and test still has all that each of the commits
-// in RMQ_RELEASED had.
+var releases = flag.String("releases", "", "the `commits` to compare with")
+
+// Proves that the exported API of every package outside internal, cmd and test still has all that each release had.
 func TestReleasedAPI(t *testing.T) {
-	for commit := range strings.FieldsSeq(needsAPIDiff(t)) {
-		t.Run(commit, func(t *testing.T) { compareWith(t, commit) })
+	require.NotEmpty(t, *releases, "run make api")
+	now := load(t, "../..", "rmq")
+	for commit := range strings.FieldsSeq(*releases) {
+		t.Run(commit, func(t *testing.T) { compareWith(t, commit, now) })
 	}
 }
 
-func compareWith(t *testing.T, commit string) {
-	dir, err := filepath.Abs("../../bin/released") // always there, so that Go's build cache helps the next run
-	require.NoError(t, err)
-	require.NoError(t, os.RemoveAll(dir)) // an interrupted run leaves another release there
-	require.NoError(t, os.MkdirAll(dir, 0o755))
-	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
-	out, err := exec.CommandContext(t.Context(), "sh", "-c", `git -C ../.. archive "$0" ':!cmd' ':!test' | tar -x -C "$1"`, commit, dir).CombinedOutput()
+func compareWith(t *testing.T, commit string, now *module) {
+	dir := t.TempDir()
+	const unpack = `git -C ../.. archive "$0" '*.go' '*go.mod' go.sum ':!*_test.go' ':!cmd' ':!test' | tar -x -C "$1"`
+	out, err := exec.CommandContext(t.Context(), "sh", "-c", unpack, commit, dir).CombinedOutput()
 	require.NoError(t, err, "%s", out)
-	now, err := filepath.Abs("../..")
-	require.NoError(t, err)
-	broken := slices.DeleteFunc(breaks(t, module{dir, "rmq"}, module{now, "rmq"}), func(line string) bool {
+	broken := slices.DeleteFunc(breaks(load(t, dir, "rmq"), now), func(line string) bool {
 		return strings.HasPrefix(line, "results.WorkloadVersion: value changed") // it rises with each change of the load
 	})
 	if len(broken) > 0 {
 		t.Errorf("programs written for %s do not build any more: keep each old name, as an alias or a call of the new one:\n%s", commit, strings.Join(broken, "\n"))
 	}
-}
-
-// needsAPIDiff skips a test that `make api` does not run, and gives the commits to compare with.
-func needsAPIDiff(t *testing.T) string {
-	t.Helper()
-	if os.Getenv("RMQ_APIDIFF") == "" {
-		t.Skip("run `make api`")
-	}
-	return os.Getenv("RMQ_RELEASED")
 }
 
 const released = `package a
@@ -66,7 +56,6 @@ func Make(o Opener) *Box { return nil }
 // Proves that each way of breaking a user of a package is reported, and that additions and moves that leave an
 // alias are not.
 func TestBreaks(t *testing.T) {
-	needsAPIDiff(t)
 	edit := func(pairs ...string) string { return strings.NewReplacer(pairs...).Replace(released) }
 	// as moved code leaves its old package
 	const forward = "package a\n\nimport \"m/internal/c\"\n\nconst Limit = c.Limit\n\ntype (\n\tBox = c.Box\n\tOpener = c.Opener\n)\n\nfunc Make(o Opener) *Box { return c.Make(o) }\n"
@@ -101,7 +90,7 @@ func TestBreaks(t *testing.T) {
 			old["a/a.go"] = released
 			old["tool/main.go"] = "package main\n\nfunc main() {}\n" // it is gone in every case, which breaks no importer
 			maps.Copy(user, c.files)
-			got := breaks(t, write(t, old), write(t, user))
+			got := breaks(write(t, old), write(t, user))
 			if c.want == "" {
 				require.Empty(t, got)
 				return
@@ -111,7 +100,7 @@ func TestBreaks(t *testing.T) {
 	}
 }
 
-func write(t *testing.T, files map[string]string) module {
+func write(t *testing.T, files map[string]string) *module {
 	t.Helper()
 	dir := t.TempDir()
 	files["go.mod"] = "module m\n\ngo 1.26\n"
@@ -120,5 +109,5 @@ func write(t *testing.T, files map[string]string) module {
 		require.NoError(t, os.MkdirAll(filepath.Dir(file), 0o755))
 		require.NoError(t, os.WriteFile(file, []byte(text), 0o644))
 	}
-	return module{dir, "m"}
+	return load(t, dir, "m")
 }

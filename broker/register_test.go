@@ -223,6 +223,7 @@ func TestOrderTablesDiffer(t *testing.T) {
 
 // Proves that a broker whose topics do not fit into a frame is registered with all of them, after a restart too.
 func TestRegisterManyTopics(t *testing.T) {
+	labtest.NoRace(t, "its calls would time out")
 	labtest.Long(t)
 	n := startNamesrv(t, "")
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir(), "namesrvAddr="+n.addr)})

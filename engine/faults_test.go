@@ -26,6 +26,7 @@ import (
 // flush after a power cut too, at once or when the next process has gone on for a while: what the page
 // cache shows of a sync that failed is nothing to build on.
 func TestEveryCallFails(t *testing.T) {
+	labtest.NoRace(t, "a sweep repeats the same calls")
 	labtest.Long(t)
 	kinds := []vfs.Op{
 		vfs.OpWrite, vfs.OpSync, vfs.OpCreate, vfs.OpOpen, vfs.OpRename, vfs.OpTruncate, vfs.OpAllocate, vfs.OpSyncDir,

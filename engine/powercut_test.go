@@ -254,6 +254,7 @@ func (h *history) verify(t *testing.T, o engine.Options, x cut, all []crashtest.
 // the log as it was written, and that the store can be used again. A second life on some of the
 // images shows the same for cuts during recovery.
 func TestPowerCutAtEveryCall(t *testing.T) {
+	labtest.NoRace(t, "a sweep repeats the same calls")
 	labtest.Long(t)
 	modes(t, func(t *testing.T, flush engine.FlushMode, write engine.WriteMode) {
 		t.Parallel()

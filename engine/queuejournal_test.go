@@ -33,6 +33,7 @@ func follow(t *testing.T, s, master *Store, end int64, show bool) {
 // it is killed under load, with checkpoints beside what arrives, queues that go into their files, and
 // hidden tails that are cut.
 func TestQueueJournalOutlivesKills(t *testing.T) {
+	labtest.NoRace(t, "a sweep repeats the same calls")
 	labtest.Long(t)
 	for _, cut := range []bool{false, true} {
 		for _, direct := range []int{2, 7, 1000} {

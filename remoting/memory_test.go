@@ -50,7 +50,7 @@ func TestIdleConnectionsAreCheap(t *testing.T) {
 	perConn, stackPerConn := (int64(heap2)-int64(heap))/n, (int64(stacks2)-int64(stacks))/n
 	t.Logf("%d bytes of heap and %d of stack for a connection, its two ends together", perConn, stackPerConn)
 	require.Len(t, conns, s.Stats().Conns)
-	if raceEnabled {
+	if labtest.Race {
 		t.Log("SKIPPED the comparison: the race detector needs memory of its own")
 		return
 	}
@@ -62,7 +62,7 @@ func TestIdleConnectionsAreCheap(t *testing.T) {
 // everything between.
 func TestNoAllocations(t *testing.T) {
 	labtest.NeedsTuned(t)
-	if raceEnabled {
+	if labtest.Race {
 		t.Log("SKIPPED: pools drop what they get under the race detector")
 		return
 	}
@@ -111,7 +111,7 @@ func TestSystemCalls(t *testing.T) {
 	labtest.NeedsTuned(t)
 	const conns, window = 4, 64
 	n := 1000
-	if raceEnabled {
+	if labtest.Race {
 		n = 50
 	}
 	s, addr := newServer(t, remoting.ServerOptions{Handler: nullHandler{}})

@@ -36,15 +36,12 @@ VIRTUAL  = -ldflags=-checklinkname=0
 suite-anywhere: programs #: go test ./... as a plain user, from an archive, on a full disk, beside a busy loop and a broker (root)
 	test/anywhere.sh $(or $(ROUNDS),1) $(or $(ARGS),./...)
 
-# Sweeps of power cuts say nothing under the race detector, and StopUnderLoad needs clients at full speed.
-# ManyLargeSends tests sizes: with shadow memory it touches 1.4 GiB, and beside other packages its calls time out.
 # These tests are bound by CPU, so no more packages run at once than there are cores, which is the default.
-RACE_SKIP     = EveryCall|PowerCut|OutlivesKills|StopUnderLoad|WritesAgainUnderLoad|ManyLargeSends|RegisterManyTopics
 RACE_PACKAGES = ./engine ./engine/internal/... ./engine/mappedfile ./remoting ./namesrv ./broker/... ./proxy ./client ./replication/...
 
-suite-race: go-version #: the tests of what has goroutines, under the race detector; the short form leaves out models and random runs
-	CGO_ENABLED=1 GORACE="suppressions='$(CURDIR)/tools/race.supp' $$GORACE" RMQ_TESTS=long $(GO) test $(COMPILE) -race -short -timeout 30m \
-		-skip '$(RACE_SKIP)$(if $(SHORT),|Model|Metamorphic|Kill|Random|Reopen|ReadsNothing|Misreads|Chaos)' $(RACE_PACKAGES) \
+suite-race: go-version #: the tests of what has goroutines, under the race detector; the short form leaves out the long ones
+	CGO_ENABLED=1 GORACE="suppressions='$(CURDIR)/tools/race.supp' $$GORACE" RMQ_TESTS=$(if $(SHORT),,long) \
+		$(GO) test $(COMPILE) -race -short -timeout 60m $(RACE_PACKAGES) \
 		$(if $(SHORT),,./internal/... ./message ./engine/... ./test/e2e ./cmd/mqnamesrv ./bench ./bench/driver/...) $(ARGS)
 
 suite-plain: go-version #: engine and broker on Linux, with the files and sockets of macOS and Windows

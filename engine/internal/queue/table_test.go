@@ -543,6 +543,7 @@ func TestQueueJournalDamage(t *testing.T) {
 // queues that, fed with the log from the position where they are trusted, read as if nothing had
 // happened, and that nothing of what the log has lost stays in the files.
 func TestQueuePowerCut(t *testing.T) {
+	labtest.NoRace(t, "a sweep repeats the same calls")
 	labtest.Long(t)
 	ctx := context.Background()
 	for _, direct := range []int{1, 12, 1000} {

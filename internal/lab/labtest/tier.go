@@ -47,6 +47,14 @@ func Needs(t testing.TB, needs ...Need) {
 	}
 }
 
+// NoRace skips a test under the race detector.
+func NoRace(t testing.TB, why string) {
+	t.Helper()
+	if Race {
+		t.Skip("not under the race detector: " + why)
+	}
+}
+
 // Sample is [Rounds] for a test that runs in both tiers, with few rounds in the first.
 func Sample(t testing.TB, few, usual int) int {
 	t.Helper()

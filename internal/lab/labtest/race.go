@@ -1,0 +1,6 @@
+//go:build race
+
+package labtest
+
+// Race is set under the race detector.
+const Race = true

@@ -2,14 +2,13 @@ package bench
 
 import (
 	"cmp"
-	"fmt"
 	"math"
 	"os"
-	"path/filepath"
 	"runtime"
 	"runtime/metrics"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/prometheus/procfs"
@@ -81,12 +80,18 @@ func ownWrites() *int64 {
 // waitedForCPU returns the seconds for which the threads of this process were runnable and had no core; nil if the kernel
 // does not count them.
 func waitedForCPU() (sum *float64) {
-	threads, _ := filepath.Glob("/proc/self/task/*/schedstat") // the pattern is right
-	for _, name := range threads {
-		// procfs reads this file only for whole processes.
-		text, _ := os.ReadFile(name) // the thread may have ended
-		var ran, waited int64
-		if _, err := fmt.Sscan(string(text), &ran, &waited); err == nil {
+	threads, _ := os.ReadDir("/proc/self/task") // other systems have none
+	var buf [64]byte
+	for _, thread := range threads {
+		// procfs reads this file only for whole processes, and os.ReadFile makes three times the calls. They delay the load.
+		fd, err := syscall.Open("/proc/self/task/"+thread.Name()+"/schedstat", syscall.O_RDONLY|syscall.O_CLOEXEC, 0)
+		if err != nil {
+			continue // the thread has ended
+		}
+		n, _ := syscall.Read(fd, buf[:]) // likewise
+		_ = syscall.Close(fd)            // it was only read
+		if fields := strings.Fields(string(buf[:max(0, n)])); len(fields) > 1 {
+			waited, _ := strconv.ParseInt(fields[1], 10, 64) // the kernel writes a number
 			sum = cmp.Or(sum, new(0.0))
 			*sum += seconds(waited)
 		}

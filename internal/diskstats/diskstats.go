@@ -2,10 +2,12 @@
 package diskstats
 
 import (
+	"os"
+	"path/filepath"
 	"strconv"
+	"strings"
 
 	"github.com/prometheus/procfs"
-	"github.com/prometheus/procfs/blockdevice"
 )
 
 // Device names the block device below a directory by its numbers. For file systems without a block device of their
@@ -30,28 +32,42 @@ func (d Device) Read() Counts {
 
 // readFrom picks the device out of the file diskstats in the directory proc (Documentation/admin-guide/iostats).
 func (d Device) readFrom(proc string) Counts {
-	// NewFS requires a directory for sysfs too. Nothing is read from it, and a container may have no /sys.
-	fs, err := blockdevice.NewFS(proc, proc)
-	if err != nil {
-		return Counts{}
-	}
-	devices, _ := fs.ProcDiskstats() // after an error, the devices before the malformed line
-
-	const fieldsWithFlushes = 19 // since Linux 5.5
-	for _, s := range devices {
-		if s.MajorNumber != d.Major || s.MinorNumber != d.Minor {
-			continue
+	// procfs would scan the lines of all devices, which takes long enough to show in a p99.
+	text, _ := os.ReadFile(filepath.Join(proc, "diskstats")) // other systems have none
+	for line := range strings.Lines(string(text)) {
+		fields := strings.Fields(line)
+		if len(fields) > writtenSectors && fields[0]+":"+fields[1] == d.String() {
+			return parse(fields)
 		}
-		c := Counts{
-			ReadBytes:    new(int64(s.ReadSectors) * procfs.SectorSize),
-			WriteBytes:   new(int64(s.WriteSectors) * procfs.SectorSize),
-			Writes:       new(int64(s.WriteIOs)),
-			DiscardBytes: int64(s.DiscardSectors) * procfs.SectorSize,
-		}
-		if s.IoStatsCount >= fieldsWithFlushes {
-			c.Flushes = new(int64(s.FlushRequestsCompleted))
-		}
-		return c
 	}
 	return Counts{}
 }
+
+func parse(fields []string) Counts {
+	var n [flushes + 1]int64
+	for i := readSectors; i < min(len(fields), len(n)); i++ {
+		var err error
+		if n[i], err = strconv.ParseInt(fields[i], 10, 64); err != nil {
+			return Counts{}
+		}
+	}
+	c := Counts{
+		ReadBytes:    new(n[readSectors] * procfs.SectorSize),
+		WriteBytes:   new(n[writtenSectors] * procfs.SectorSize),
+		Writes:       &n[writes],
+		DiscardBytes: n[discardedSectors] * procfs.SectorSize,
+	}
+	if len(fields) > flushes {
+		c.Flushes = &n[flushes]
+	}
+	return c
+}
+
+// The fields of a line.
+const (
+	readSectors      = 5
+	writes           = 7
+	writtenSectors   = 9
+	discardedSectors = 16
+	flushes          = 18 // since Linux 5.5
+)

@@ -47,6 +47,7 @@ func strays(t *testing.T, flags ...[]string) (nodes []*node, peers []string) {
 // Proves what members of a group say that do not belong together, of which none starts a group or changes anything:
 // the node, the difference, and what to do.
 func TestRobustBadPeers(t *testing.T) {
+	t.Parallel()
 	t.Run("another group", func(t *testing.T) {
 		n, _ := strays(t, nil, []string{"--dLegerGroup=other"})
 		n[0].start(t)
@@ -118,6 +119,7 @@ func TestRobustBadPeers(t *testing.T) {
 // Proves that of two masters of one name only the second one is told; the first one goes on, and the
 // second registers when it is gone.
 func TestRobustTwoMasters(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, []string{"conf/2m-noslave/broker-a.properties"})
 	c.start(t)
 	first := c.brokers[0]
@@ -136,6 +138,7 @@ func TestRobustTwoMasters(t *testing.T) {
 // Proves what a slave and its master say of each other when they do not belong together: nothing is taken over and
 // nothing is cut, until the one that is wrong is put right.
 func TestRobustBadSlaves(t *testing.T) {
+	t.Parallel()
 	const masterConf, slaveConf = "conf/2m-2s-async/broker-a.properties", "conf/2m-2s-async/broker-a-s.properties"
 	c := newCluster(t, 1, []string{masterConf})
 	c.start(t)

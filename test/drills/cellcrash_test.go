@@ -31,11 +31,11 @@ func (x *trial) killLeader() {
 	leader := x.awaitLeader()
 	x.strike()
 	leader.Kill()
-	if x.raft {
+	if x.failsOver {
 		x.resumes(15 * time.Second)
 	}
 	took := x.restart(leader)
-	if !x.raft {
+	if !x.failsOver {
 		x.resumes(15 * time.Second)
 	}
 	require.Less(x, took, 10*time.Second, "recovery of a few MB")
@@ -54,6 +54,7 @@ func (x *trial) caughtUpUnderLoad(n *node) {
 		want = max(want, o.positions(x)["visible"])
 	}
 	labtest.Eventually(x, time.Minute, fmt.Sprintf("%s holds the log up to %d", n.addr(), want), func() bool { return n.positions(x)["visible"] >= want })
+	x.awaitPartner()
 }
 
 // points are where a process is killed, by what it is about to do to a file.
@@ -137,7 +138,7 @@ func killForGood(x *trial) {
 		x.note("unavailable until the restart")
 		x.restart(leader)
 		x.resumes(15 * time.Second)
-	case x.raft:
+	case x.failsOver:
 		require.Less(x, x.resumes(15*time.Second), 10*time.Second)
 		x.down[leader] = true
 	default:
@@ -187,12 +188,12 @@ func (x *trial) event(name string, lasts time.Duration) *node {
 	_, err := x.lab.Strike(x.Context(), name)
 	require.NoError(x, err)
 	x.l.fault() // the leader has acknowledged messages while it was looked for
-	if x.raft {
+	if x.failsOver {
 		x.resumes(15 * time.Second)
 	}
 	time.Sleep(lasts)
 	require.NoError(x, x.lab.Heal(x.Context()))
-	if x.raft {
+	if x.failsOver {
 		// A group must survive the leader's return, but that wait is no failover time.
 		x.l.fault()
 		x.nextAck(15 * time.Second)
@@ -210,12 +211,12 @@ func freezeFollower(x *trial) {
 	x.strike()
 	n.signal(x, syscall.SIGSTOP)
 	x.Cleanup(func() { _ = n.Signal(syscall.SIGCONT) }) // it may have ended
-	if !x.sync || x.raft {
+	if !x.waitsForSlave() {
 		x.resumes(15 * time.Second)
 	}
 	time.Sleep(1500*time.Millisecond + time.Duration(x.rnd.Int64N(int64(2500*time.Millisecond)))) // how long it is frozen
 	n.signal(x, syscall.SIGCONT)
-	if x.sync && !x.raft {
+	if x.waitsForSlave() {
 		x.resumes(15 * time.Second)
 	}
 	x.l.awaitAcks(x, 50)

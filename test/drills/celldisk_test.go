@@ -89,7 +89,8 @@ func stallSyncs(x *trial) {
 	stall := time.Duration(200+x.rnd.IntN(800)) * time.Millisecond
 	x.rules(n, "sync * delay="+stall.String())
 	most := before
-	for end := time.Now().Add(3 * time.Second); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+	for range 60 {
+		time.Sleep(50 * time.Millisecond) // between samples
 		most = max(most, n.anonBytes(x))
 	}
 	x.rules(n)

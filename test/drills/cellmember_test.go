@@ -90,8 +90,9 @@ var asSlave = []string{"--broker-role=SLAVE", "--broker-id=2"}
 func (x *trial) rejoin(n *node) {
 	x.Helper()
 	n.launch(x)
-	for end := time.Now().Add(time.Second); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+	for range 50 {
 		x.l.scatter()
+		time.Sleep(20 * time.Millisecond) // how often they move
 	}
 	n.awaitBoot(x)
 	delete(x.down, n)
@@ -113,7 +114,7 @@ func cutFollowerKillLeader(x *trial) {
 	x.run.Strikes++
 	leader.Kill()
 	x.restart(n)
-	if x.raft {
+	if x.failsOver {
 		if x.spec.Promise(x.mode) == fault.Unavailable {
 			time.Sleep(2 * time.Second) // how long the leader stays away: no node that may have lost something leads
 			x.restart(leader)
@@ -146,7 +147,7 @@ func wipeDisk(x *trial) {
 	x.moment(300 * time.Millisecond)
 	x.strike()
 	leader.Kill()
-	if x.raft {
+	if x.failsOver {
 		x.resumes(15 * time.Second)
 	} else {
 		x.promoteSlave(leader)
@@ -188,7 +189,7 @@ func oldDirectory(x *trial) {
 		require.Equal(x, 2, n.ExitCode())
 		x.note("the old directory is refused")
 		x.down[n] = true
-		if x.sync && !x.raft {
+		if x.waitsForSlave() {
 			x.finish()
 			return
 		}
@@ -206,7 +207,7 @@ func rollingRestart(x *trial) {
 	for _, n := range append(x.others(leader), leader) {
 		x.stopInOrder(n)
 	}
-	if x.raft {
+	if x.failsOver {
 		x.transferTo(x.anyOf(x.others(x.awaitLeader())))
 	} else {
 		x.switchOver()
@@ -231,19 +232,27 @@ func (x *trial) stopInOrder(n *node) {
 	x.strike()
 	n.terminate(x)
 	require.Equal(x, 0, n.ExitCode(), n.Output())
-	if x.raft {
+	if x.failsOver {
 		x.resumes(15 * time.Second)
 	}
 	x.restart(n)
 	x.goesOn(30, n)
 }
 
-// transferTo makes another member of a group lead.
+// handOver runs the manual's command for a planned change of leader.
+func (x *trial) handOver(from, to *node) (string, error) {
+	if x.takesOver {
+		return mqadmin(x, "electMaster", "-b", to.addr(), "-n", x.c.nameServers())
+	}
+	return mqadmin(x, "transferLeader", "-b", from.addr(), "--peer", to.ID, "-n", x.c.nameServers())
+}
+
+// transferTo makes another node lead.
 func (x *trial) transferTo(to *node) {
 	x.Helper()
 	x.caughtUpUnderLoad(to) // after trouble with its disk, say: until then the leader refuses
 	x.strike()
-	out, err := mqadmin(x, "transferLeader", "-b", x.awaitLeader().addr(), "--peer", to.ID, "-n", x.c.nameServers())
+	out, err := x.handOver(x.awaitLeader(), to)
 	require.NoError(x, err, out)
 	x.resumes(10 * time.Second)
 	labtest.Eventually(x, time.Minute, "the node that was named leads", func() bool { return x.leader() == to })

@@ -24,16 +24,18 @@ func (x *trial) cutOff(leader *node, s cluster.LinkState) {
 	x.Helper()
 	x.moment(300 * time.Millisecond)
 	x.strike()
-	x.isolate(leader, s)
-	if !x.sync {
+	slave := x.others(leader)[0]
+	x.between(leader, slave, s)
+	if !x.waitsForSlave() {
 		x.resumes(15 * time.Second)
 	}
 	time.Sleep(2*time.Second + time.Duration(x.rnd.Int64N(int64(2*time.Second)))) // how long the link is cut
-	x.isolate(leader, cluster.LinkState{})
-	if x.sync {
+	x.between(leader, slave, cluster.LinkState{})
+	if x.waitsForSlave() {
 		x.goesOn(0)
 	}
 	x.l.awaitAcks(x, 50)
+	x.awaitPartner()
 }
 
 // F41
@@ -49,13 +51,22 @@ func oneWays(x *trial) {
 	x.up()
 	leader := x.awaitLeader()
 	others := x.others(leader)
-	for _, cut := range []func(){
+	cuts := []func(){
 		func() { x.link(leader, others[0]).Set(cluster.LinkState{Hole: true}) },
 		func() { x.link(others[1], leader).Set(cluster.LinkState{Hole: true}) },
 		func() { x.between(others[0], others[1], cluster.LinkState{Hole: true}) }, // the leader is the bridge
 		func() { x.link(leader, others[0]).Set(cluster.LinkState{Mute: true}) },
 		func() { x.isolate(leader, cluster.LinkState{Deaf: true}) },
-	} {
+	}
+	if x.takesOver { // the witness is the bridge
+		cuts = []func(){
+			func() { x.between(leader, others[0], cluster.LinkState{Mute: true}) },
+			func() { x.between(leader, others[0], cluster.LinkState{Deaf: true}) },
+			func() { x.isolate(x.awaitLeader(), cluster.LinkState{Deaf: true}) },
+		}
+	}
+	for _, cut := range cuts {
+		x.awaitPartner()
 		x.strike()
 		cut()
 		x.resumes(20 * time.Second)

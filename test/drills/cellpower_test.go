@@ -45,7 +45,7 @@ func (x *trial) cutLeader() {
 // comesBack starts a leader again whose disk may have lost up to reported bytes, and judges the loss before the load goes on.
 func (x *trial) comesBack(leader *node, reported int64) {
 	x.Helper()
-	if x.raft {
+	if x.failsOver {
 		x.resumes(15 * time.Second)
 	}
 	x.l.end(x)
@@ -53,7 +53,7 @@ func (x *trial) comesBack(leader *node, reported int64) {
 	x.reconcile(leader)
 	x.afterCut(reported)
 	x.l.start(x)
-	if !x.raft {
+	if !x.failsOver {
 		x.resumes(15 * time.Second)
 	}
 	x.l.awaitAcks(x, 50)
@@ -64,6 +64,7 @@ func (x *trial) comesBack(leader *node, reported int64) {
 func (x *trial) votesAgain(n *node) {
 	x.Helper()
 	if !x.raft {
+		x.awaitPartner()
 		return
 	}
 	labtest.Eventually(x, time.Minute, n.addr()+" has a vote", func() bool {
@@ -144,11 +145,11 @@ func (x *trial) cutFollower() {
 	n := x.anyOf(x.others(x.awaitLeader()))
 	x.strike()
 	x.powerCut(n)
-	if x.raft || !x.sync {
+	if !x.waitsForSlave() {
 		x.resumes(15 * time.Second)
 	}
 	x.restart(n)
-	if !x.raft && x.sync {
+	if x.waitsForSlave() {
 		x.resumes(15 * time.Second)
 	}
 	x.l.awaitAcks(x, 50)
@@ -174,7 +175,7 @@ func (x *trial) cutAll() {
 // slave has, that is after it has taken it back.
 func (x *trial) reconcile(n *node) {
 	x.Helper()
-	if x.raft {
+	if x.failsOver {
 		return
 	}
 	require.Equal(x, n, x.awaitLeader())

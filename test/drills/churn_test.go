@@ -19,6 +19,7 @@ const storeCaches = 96 << 20
 // Proves that the broker loses nothing, mixes nothing up and keeps nothing when connections die under
 // load: 5 % of 40 of them, at random, every tenth of a second; raw producers and a push consumer alike.
 func TestRobustClientsKilled(t *testing.T) {
+	t.Parallel()
 	seed := labtest.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 1))
 	// Clients are told of hostC, where connections are cut.
@@ -45,7 +46,8 @@ func TestRobustClientsKilled(t *testing.T) {
 	tr.produce(t)
 	for range (rounds(t) + 2) / 3 {
 		l.start(t)
-		for end := time.Now().Add(2 * time.Second); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+		for range 20 {
+			time.Sleep(100 * time.Millisecond) // how often connections die
 			cuts += cut.Break(0.05, rnd)
 		}
 		l.awaitAcks(t, 20)

@@ -73,8 +73,10 @@ func reads(t testing.TB, cl *client.Client) {
 // the configuration, once without a free byte: then a killed broker starts only when there is room, and
 // says so.
 func TestRobustDiskFull(t *testing.T) {
+	t.Parallel()
 	for name, leave := range map[string]int64{"above the warning level": 8 << 20, "no byte left": 0} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			disk := smallDisk(t, "192m")
 			c := newCluster(t, 1, []string{"conf/single/broker.conf"},
 				"--mapped-file-size-commit-log=4194304", "--mapped-file-size-consume-queue=60000", "--max-hash-slot-num=1000", "--max-index-num=4000",

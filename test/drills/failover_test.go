@@ -64,6 +64,7 @@ const atOnce = 10 * time.Second
 // clients do not notice, that a broker which is killed delivers what was not read once it is back, and that
 // mqshutdown ends both; no acknowledged message is lost.
 func TestDrillSingle(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, []string{"conf/single/broker.conf"})
 	ns, b := c.namesrvs[0], c.brokers[0]
 	c.start(t)
@@ -105,6 +106,7 @@ func TestDrillSingle(t *testing.T) {
 // at once, that clients do not notice when one of the name servers is killed, and that one which comes back
 // empty has its routes at once. Every acknowledged message is read back at the end.
 func TestDrillTwoMasters(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 2, []string{"conf/2m-noslave/broker-a.properties", "conf/2m-noslave/broker-b.properties"})
 	a, b := c.brokers[0], c.brokers[1]
 	c.start(t)

@@ -61,6 +61,7 @@ func badFrames() map[string][]byte {
 // without an answer to it, others are served as before, and nothing of it stays. What is cut short ends
 // with its connection. An unknown code is answered 3, and not at all when it is one-way.
 func TestRobustBadFrames(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, []string{"conf/single/broker.conf"})
 	c.start(t)
 	b := c.brokers[0]

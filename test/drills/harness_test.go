@@ -17,6 +17,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -49,11 +50,48 @@ type ports struct {
 // portsEach is how many ports a deployment has for one broker on every host; more brokers have the next ones.
 const portsEach = 12
 
-// freePorts finds ports for up to three brokers on every host.
+// leases has the first port of each range that tests have had, and whether one has it now. Without it, a test would
+// sooner or later get the ports of a node that another test has stopped.
+var leases = struct {
+	sync.Mutex
+	taken map[int]bool
+}{taken: map[int]bool{}}
+
+// lease takes a range of ports. It returns 0 if the next free ports overlap another range.
+func lease(t testing.TB) int {
+	const size = 3 * portsEach
+	leases.Lock()
+	defer leases.Unlock()
+	for first, taken := range leases.taken {
+		if !taken {
+			leases.taken[first] = true
+			return first
+		}
+	}
+	first, err := cluster.FreePorts(t.Context(), size, hostA, hostB, hostC)
+	require.NoError(t, err)
+	for other := range leases.taken {
+		if first < other+size && other < first+size {
+			return 0
+		}
+	}
+	leases.taken[first] = true
+	return first
+}
+
+// freePorts finds ports for up to three brokers on every host, until the test ends.
 func freePorts(t testing.TB) ports {
 	t.Helper()
-	first, err := cluster.FreePorts(t.Context(), 3*portsEach, hostA, hostB, hostC)
-	require.NoError(t, err)
+	var first int
+	labtest.Eventually(t, 10*time.Minute, "ports are free", func() bool {
+		first = lease(t)
+		return first != 0
+	})
+	t.Cleanup(func() {
+		leases.Lock()
+		defer leases.Unlock()
+		leases.taken[first] = false
+	})
 	return ports{namesrv: first, broker: first + 4, http: first + 8, raft: first + 10}
 }
 

@@ -37,6 +37,7 @@ func fingerprint(t testing.TB, dir string) map[string]string {
 // layout refuses to start with one line that names the node, the difference and what to do, and that not a byte
 // in it is changed; and that the store opens as before when it is opened as what it is.
 func TestRobustForeignStores(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, nil)
 	for _, n := range c.namesrvs {
 		n.start(t)

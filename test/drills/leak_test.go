@@ -43,6 +43,7 @@ func (n *node) awaitUsage(t testing.TB, before usage, heap int64) {
 
 // Proves that what 2000 idle connections took returns when they go: goroutines, descriptors, memory.
 func TestRobustIdleConnections(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, []string{"conf/single/broker.conf"})
 	c.start(t)
 	n := c.brokers[0]

@@ -59,6 +59,7 @@ func send(t testing.TB, conn *remoting.Conn, topic string, queue int32, props st
 // as it was sent, what is past it is refused with the name of the thing and the limit, stores nothing and
 // leaves the connection as it is.
 func TestRobustLimits(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, []string{"conf/single/broker.conf"})
 	c.start(t)
 	b := c.brokers[0]

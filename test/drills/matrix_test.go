@@ -28,6 +28,7 @@ import (
 	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs/powercut"
 	"rmq/remoting"
+	"rmq/replication/modes"
 )
 
 const (
@@ -87,6 +88,8 @@ type trial struct {
 
 	// Of the mode.
 	raft       bool // elects who leads
+	takesOver  bool // a slave replaces its master by itself
+	failsOver  bool // either of these
 	sync       bool // an ack means two copies or more
 	replicated bool // there is a second copy at all
 
@@ -98,9 +101,10 @@ type trial struct {
 // newTrial is a trial whose chances the key of its run draws.
 func newTrial(t testing.TB, mode string, play fault.Play, run *fault.Run) *trial {
 	repl, _ := fault.Levels(mode)
+	m := modes.Named(repl)
 	return &trial{
 		TB: t, play: play, mode: mode, rnd: rand.New(rand.NewPCG(run.Key, 1)), run: run, lost: map[int64]bool{}, down: map[*node]bool{},
-		raft: repl == "raft", sync: repl == "raft" || repl == "sync", replicated: repl != "none",
+		raft: m.Elects, takesOver: m.TakesOver, failsOver: m.FailsOver(), sync: m.Waits(), replicated: m.Replicated(),
 	}
 }
 
@@ -163,6 +167,11 @@ func TestMatrix(t *testing.T) {
 				if spec.Play.Drive {
 					labtest.Needs(t, labtest.Need{What: "root and /dev/fuse", Missing: drive.Missing})
 				}
+				if short { // a whole run records times, and needs more ports than a process has
+					t.Parallel()
+					playCell(t, spec, mode, t.TempDir(), n, short)
+					return
+				}
 				playCell(t, spec, mode, dir, n, short)
 			})
 		}
@@ -220,7 +229,7 @@ func (x *trial) up(more ...string) {
 // start starts a cluster of the mode, with the topic.
 func (x *trial) start(more ...string) {
 	x.Helper()
-	spec := cluster.Spec{NameServers: x.play.NameServers, Links: x.play.Links, Pages: true}
+	spec := cluster.Spec{NameServers: x.play.NameServers, Links: x.play.Links, NameServerLinks: x.play.Links && x.takesOver, Pages: true}
 	spec.Repl, spec.Flush = fault.Levels(x.mode)
 	var err error
 	x.lab.Cluster, err = cluster.New(x.Context(), programs, x.TempDir(), spec)
@@ -235,7 +244,7 @@ func (x *trial) start(more ...string) {
 	for _, n := range x.lab.Nodes {
 		n.Args = slices.Concat(n.Args, readMuch, []string{
 			"--mapped-file-size-commit-log=4194304", "--mapped-file-size-consume-queue=60000", "--max-hash-slot-num=1000", "--max-index-num=4000",
-			"--max-unflushed-bytes=16777216", "--flush-consumer-offset-interval=500", "--file-reserved-time=48",
+			"--max-unflushed-bytes=16777216", "--flush-consumer-offset-interval=500", "--file-reserved-time=48", "--grpcServerPort=0",
 		}, more)
 		if x.play.Faults {
 			n.Faults = true
@@ -259,6 +268,17 @@ func (x *trial) awaitLeader() *node {
 	x.Helper()
 	return awaitLeads(x, x.cl, x.c.brokers, nil)
 }
+
+// awaitPartner waits until a master with automatic failover is no longer alone. Until then nothing can replace it.
+func (x *trial) awaitPartner() {
+	x.Helper()
+	if x.takesOver {
+		require.NoError(x, x.lab.AwaitInSync(x.Context()))
+	}
+}
+
+// waitsForSlave reports whether nothing is acknowledged while a follower is away.
+func (x *trial) waitsForSlave() bool { return x.sync && !x.failsOver }
 
 // leader returns the node that takes messages, by the name server; nil if there is none.
 func (x *trial) leader() *node { return leads(x, x.cl, x.c.brokers) }
@@ -302,6 +322,7 @@ func (x *trial) repeat(times int, play func()) {
 	x.Helper()
 	x.up()
 	for range times {
+		x.awaitPartner()
 		play()
 	}
 	x.settle()

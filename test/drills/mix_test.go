@@ -3,7 +3,6 @@
 package drills
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -24,6 +24,7 @@ import (
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/fault"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/ledger"
 )
 
 // mix are applications of every kind at one cluster, and what they know of their messages.
@@ -35,12 +36,11 @@ type mix struct {
 	tx   *bookkeeping
 	all  []*client.Client
 
+	books map[string]*ledger.History // by the topic from which a message is to be read
+	acked atomic.Int64
+
 	mu     sync.Mutex
 	wrong  []string
-	sent   map[string]int  // attempts, by body
-	acked  map[string]bool // by body
-	due    map[string]time.Time
-	got    map[string]int // successful calls of a handler, by body
 	inside map[client.MessageQueue]int
 	line   map[client.MessageQueue]int // of the ordered topic: the last number that was consumed
 	ended  map[client.MessageQueue]int64
@@ -53,6 +53,7 @@ type mix struct {
 const (
 	lineTopic, workTopic, timedTopic, sqlTopic, batchTopic, askTopic = "Line", "Work", "Later", "Chosen", "Batches", "Questions"
 	batchOf                                                          = 10
+	deadTopic                                                        = "%DLQ%of" + workTopic
 )
 
 func (x *mix) complain(format string, args ...any) {
@@ -80,22 +81,41 @@ func (x *mix) every(pause time.Duration, f func(i int)) {
 	})
 }
 
-func (x *mix) sends(body string, due time.Time) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.sent[body]++
-	if !due.IsZero() {
-		x.due[body] = due
+// sends records messages of one request, and returns the function that records its result.
+func (x *mix) sends(msgs ...*client.Message) (result func(error) bool) {
+	first := msgs[0]
+	h := x.books[first.Topic]
+	m := ledger.Message{Due: first.DeliverAt, Batch: string(first.Body)}
+	switch {
+	case first.DelayLevel == 1:
+		m.Due = time.Now().Add(time.Second)
+		m.Repeats = ledger.Unlimited // a crash may repeat it
+	case first.Topic == workTopic && poisoned(string(first.Body)):
+		h = x.books[deadTopic]
+		m.Repeats = ledger.Unlimited // a consumer may get it again
+	case first.Topic == sqlTopic && first.Properties["a"] < "7":
+		m.Excuse = "filtered"
+	}
+	for _, msg := range msgs {
+		m.ID = string(msg.Body)
+		h.Send(m)
+	}
+	return func(err error) bool {
+		if err != nil {
+			return false
+		}
+		for _, msg := range msgs {
+			h.Ack(string(msg.Body))
+			x.acked.Add(1)
+		}
+		return true
 	}
 }
 
-func (x *mix) acks(body string, err error) bool {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if err == nil {
-		x.acked[body] = true
-	}
-	return err == nil
+func (x *mix) awaitAcks(more int64) {
+	x.Helper()
+	enough := x.acked.Load() + more
+	labtest.Eventually(x, time.Minute, "messages are acknowledged", func() bool { return x.acked.Load() > enough })
 }
 
 // connect is a client of its own, as every application has one.
@@ -120,9 +140,9 @@ func (x *mix) produce() {
 		q := client.MessageQueue{Topic: lineTopic, BrokerName: brokerA, QueueID: id}
 		n := 1
 		x.every(15*time.Millisecond, func(int) { // the next one when this one is there
-			body := fmt.Sprintf("%d/%d", id, n)
-			x.sends(body, time.Time{})
-			if _, err := p.Send(x.ctx, &client.Message{Topic: lineTopic, Body: []byte(body)}, client.ToQueue(q)); x.acks(body, err) {
+			msg := &client.Message{Topic: lineTopic, Body: fmt.Appendf(nil, "%d/%d", id, n)}
+			result := x.sends(msg)
+			if _, err := p.Send(x.ctx, msg, client.ToQueue(q)); result(err) {
 				n++
 			}
 		})
@@ -131,14 +151,9 @@ func (x *mix) produce() {
 		x.every(pause, func(i int) {
 			msg := m(i)
 			msg.Topic = topic
-			body := string(msg.Body)
-			due := msg.DeliverAt
-			if msg.DelayLevel == 1 {
-				due = time.Now().Add(time.Second)
-			}
-			x.sends(body, due)
+			result := x.sends(msg)
 			_, err := p.Send(x.ctx, msg)
-			x.acks(body, err)
+			result(err)
 		})
 	}
 	send(10*time.Millisecond, workTopic, func(i int) *client.Message { return &client.Message{Body: fmt.Appendf(nil, "w%d", i)} })
@@ -153,12 +168,10 @@ func (x *mix) produce() {
 		var msgs []*client.Message
 		for k := range batchOf {
 			msgs = append(msgs, &client.Message{Topic: batchTopic, Body: fmt.Appendf(nil, "b%d/%d", i, k)})
-			x.sends(string(msgs[k].Body), time.Time{})
 		}
+		result := x.sends(msgs...)
 		_, err := p.SendBatch(x.ctx, msgs)
-		for _, m := range msgs {
-			x.acks(string(m.Body), err)
-		}
+		result(err)
 	})
 	asks := x.producer(x.connect(), "Curious")
 	x.every(50*time.Millisecond, func(i int) {
@@ -211,7 +224,7 @@ func (x *mix) consume() {
 			if poisoned(body) || moody(body) && msgs[0].ReconsumeTimes == 0 {
 				return &client.RetryError{DelayLevel: 1, Err: errOnPurpose}
 			}
-			x.takes(body)
+			x.takes(workTopic, body)
 			return nil
 		}})
 	}
@@ -230,7 +243,7 @@ func (x *mix) consume() {
 		if msgs[0].Property("a") < "7" {
 			x.complain("%s has a = %s, which was not asked for", msgs[0].Body, msgs[0].Property("a"))
 		}
-		x.takes(string(msgs[0].Body))
+		x.takes(sqlTopic, string(msgs[0].Body))
 		return nil
 	}})
 	cl := x.connect()
@@ -244,10 +257,8 @@ func (x *mix) consume() {
 	x.every(100*time.Millisecond, func(int) { x.offsets(cl) })
 }
 
-func (x *mix) takes(body string) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.got[body]++
+func (x *mix) takes(topic, body string) {
+	x.books[topic].Deliver(body, ledger.Delivery{Group: "of" + topic, Finished: true})
 }
 
 // inLine consumes a queue in order. Nobody else may be at the same queue, and no message may be left out.
@@ -275,7 +286,7 @@ func (x *mix) inLine(_ context.Context, msgs []*client.MessageExt) error {
 	}
 	x.line[m.Queue] = max(last, n)
 	x.ended[m.Queue] = max(x.ended[m.Queue], m.QueueOffset+1)
-	x.got[string(m.Body)]++
+	x.takes(lineTopic, string(m.Body))
 	return nil
 }
 
@@ -349,12 +360,12 @@ func (x *mix) blows() map[string]func() {
 			x.isolate(n, cluster.LinkState{})
 		}
 	}
-	if x.raft {
+	if x.failsOver {
 		all["one leader after the other"] = func() {
 			for range 5 {
 				n := x.awaitLeader()
 				to := x.anyOf(x.others(n))
-				_, err := mqadmin(x, "transferLeader", "-n", x.c.nameServers(), "-b", n.addr(), "-p", to.ID)
+				_, err := x.handOver(n, to)
 				x.Logf("%s is to lead: %v", to.ID, err)
 				time.Sleep(long(2000)) // they change every few seconds
 			}
@@ -369,11 +380,12 @@ func (x *mix) blows() map[string]func() {
 // By environment: RMQ_MODES, the columns; RMQ_SEED, a seed; RMQ_ROUNDS, how many faults; RMQ_CELLS, only those with that in their name.
 func TestDrillMix(t *testing.T) {
 	seed := labtest.Seed(t)
-	for _, mode := range strings.Split(cmp.Or(os.Getenv("RMQ_MODES"), "nA,sA,rA"), ",") {
+	for _, mode := range columns(t) {
 		t.Run(fmt.Sprintf("%s/seed=%d", mode, seed), func(t *testing.T) {
 			run := fault.Run{Key: seed}
 			x := &mix{
-				trial: newTrial(t, mode, fault.Play{Faults: true}, &run), sent: map[string]int{}, acked: map[string]bool{}, due: map[string]time.Time{}, got: map[string]int{},
+				trial:  newTrial(t, mode, fault.Play{Faults: true}, &run),
+				books:  map[string]*ledger.History{lineTopic: {}, workTopic: {}, timedTopic: {}, sqlTopic: {}, batchTopic: {}, deadTopic: {}},
 				inside: map[client.MessageQueue]int{}, line: map[client.MessageQueue]int{}, ended: map[client.MessageQueue]int64{}, offset: map[client.MessageQueue]int64{},
 			}
 			x.play.Links = x.replicated
@@ -397,23 +409,18 @@ func (x *mix) live() {
 	blows := x.blows()
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(blows)), func(name string) bool { return !strings.Contains(name, os.Getenv("RMQ_CELLS")) })
 	for range rounds(x) {
-		time.Sleep(time.Duration(500+x.rnd.IntN(2500)) * time.Millisecond) // the load goes on
+		x.awaitAcks(350 + x.rnd.Int64N(1750))
 		name := names[x.rnd.IntN(len(names))]
 		x.Logf("%s: %s", time.Now().Format("15:04:05.000"), name)
 		blows[name]()
-		n := len(x.acked)
-		labtest.Eventually(x, time.Minute, "messages are acknowledged again", func() bool {
-			x.mu.Lock()
-			defer x.mu.Unlock()
-			return len(x.acked) > n+20
-		})
+		x.awaitAcks(20)
 		x.Logf("%s: it goes on", time.Now().Format("15:04:05.000"))
 		x.mu.Lock()
 		wrong := slices.Clone(x.wrong)
 		x.mu.Unlock()
 		require.Empty(x, wrong)
 	}
-	time.Sleep(time.Second) // the load goes on
+	x.awaitAcks(700)
 	x.judge()
 }
 
@@ -429,130 +436,24 @@ func (x *mix) judge() {
 	x.stop()
 	x.apps.Wait()
 	x.tx.audit(x, x.awaitLeader())
-	missing := func() (list []string) {
-		x.mu.Lock()
-		defer x.mu.Unlock()
-		for body := range x.acked {
-			consumed := strings.Contains(body, "/") && body[0] != 'b' || body[0] == 'w' && !poisoned(body) || body[0] == 's' && body[len(body)-1] >= '7'
-			if consumed && x.got[body] == 0 {
-				list = append(list, body)
+	for _, topic := range []string{lineTopic, workTopic, sqlTopic} {
+		awaitAudit(x, func() ledger.Violations { return x.books[topic].AuditGroup("of"+topic, nil) })
+	}
+	require.NoError(x, x.books[batchTopic].Audit(readTopic(x, x.cl, batchTopic)).Err())
+	for _, topic := range []string{timedTopic, deadTopic} {
+		awaitAudit(x, func() ledger.Violations {
+			if _, err := x.cl.Admin().Queues(x.Context(), topic); err != nil { // the first dead letter creates its topic
+				return x.books[topic].Audit(nil)
 			}
-		}
-		slices.Sort(list)
-		return list
+			return x.books[topic].Audit(readTopic(x, x.cl, topic))
+		})
 	}
-	for end := time.Now().Add(time.Minute); len(missing()) > 0 && time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
-		continue
-	}
-	require.Empty(x, missing(), "acknowledged and not consumed")
-	x.batches()
-	x.timed()
-	x.deadLetters()
 	for _, cl := range x.all { // while there is a broker to say good-bye to
 		closeClient(x, cl)
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	require.Empty(x, x.wrong)
-	twice := 0
-	for body, n := range x.got {
-		if n > x.sent[body] {
-			twice++
-		}
-	}
-	x.Logf("%d messages sent, %d acknowledged; %d were consumed again; %d of %d requests had no reply; a committed offset went back by %d at most", len(x.sent), len(x.acked), twice, x.silent, x.asked, x.back)
-}
-
-// read gives all messages of a topic by body, in the order of their queues.
-func (x *mix) read(topic string, f func(m *client.MessageExt)) map[string]int {
-	x.Helper()
-	queues, err := x.cl.Admin().Queues(x.Context(), topic)
-	require.NoError(x, err)
-	found := map[string]int{}
-	for _, q := range queues {
-		readQueue(x, x.cl, q, 0, 0, func(m *client.MessageExt) { found[string(m.Body)]++; f(m) })
-	}
-	return found
-}
-
-func (x *mix) batches() {
-	x.Helper()
-	found := x.read(batchTopic, func(*client.MessageExt) {})
-	for body := range x.sent {
-		if body[0] != 'b' {
-			continue
-		}
-		first, _, _ := strings.Cut(body, "/")
-		if found[body] > 1 || found[body] == 0 && x.acked[body] || found[body] != found[first+"/0"] {
-			x.Errorf("%s of a batch is there %d times, the first of the batch %d times; acknowledged: %v", body, found[body], found[first+"/0"], x.acked[body])
-		}
-	}
-}
-
-func (x *mix) timed() {
-	x.Helper()
-	last := time.Now()
-	for _, due := range x.due {
-		if due.After(last) {
-			last = due
-		}
-	}
-	var found map[string]int
-	missing := func() (n int) {
-		for body := range x.due {
-			if x.acked[body] && found[body] == 0 {
-				n++
-			}
-		}
-		return n
-	}
-	time.Sleep(time.Until(last))
-	for end := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
-		found = x.read(timedTopic, func(m *client.MessageExt) {
-			if due := x.due[string(m.Body)]; m.StoreTime.UnixMilli() < due.UnixMilli() {
-				x.Errorf("%s came %v early", m.Body, due.Sub(m.StoreTime))
-			}
-		})
-		if missing() == 0 || time.Now().After(end) {
-			break
-		}
-	}
-	require.Zero(x, missing(), "timed messages that have not come")
-	levels := 0
-	for body, n := range found {
-		if n > 1 && body[0] == 'l' {
-			levels++ // a crash may repeat those
-		} else if n > 1 {
-			x.Errorf("%s came %d times", body, n)
-		}
-	}
-	x.Logf("%d timed messages, %d of a delay level came again", len(x.due), levels)
-}
-
-func (x *mix) deadLetters() {
-	x.Helper()
-	var found map[string]int
-	lacks := func() (list []string) {
-		for body := range x.acked {
-			if body[0] == 'w' && poisoned(body) && found[body] == 0 {
-				list = append(list, body)
-			}
-		}
-		return list
-	}
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-		if _, err := x.cl.Admin().Queues(x.Context(), "%DLQ%of"+workTopic); err != nil {
-			continue
-		}
-		if found = x.read("%DLQ%of"+workTopic, func(*client.MessageExt) {}); len(lacks()) == 0 {
-			break
-		}
-	}
-	require.Empty(x, lacks(), "that are not among the dead letters")
-	for body := range found {
-		if !poisoned(body) {
-			x.Errorf("%s is among the dead letters", body)
-		}
-	}
-	x.Logf("%d dead letters", len(found))
+	x.Logf("%d messages acknowledged; %d of %d requests had no reply; a committed offset went back by %d at most",
+		x.acked.Load(), x.silent, x.asked, x.back)
 }

@@ -71,6 +71,7 @@ func (o *oldMaster) replace(t *testing.T, backup string) {
 // slave, takes nothing from the slave, however often it is started; that both say which node has what and what to
 // do; and that what they say brings every acknowledged message back.
 func TestRobustOldMasters(t *testing.T) {
+	t.Parallel()
 	for name, k := range map[string]struct {
 		conf   string
 		wiped  bool
@@ -84,6 +85,7 @@ func TestRobustOldMasters(t *testing.T) {
 		"an older copy":            {"2m-2s-async", false, 1, 2, []string{"broker-a:1 holds the log up to", "an older copy of its directory was put back, and it takes no messages", "promote broker-a:1"}},
 	} {
 		t.Run(strings.ReplaceAll(name, ",", ""), func(t *testing.T) {
+			t.Parallel()
 			o, backup := layOldMaster(t, k.conf, k.reigns)
 			if k.wiped {
 				backup = ""

@@ -49,6 +49,7 @@ var outages = map[string][]string{
 	"a": {"2m-2s-async"},
 	"s": {"2m-2s-sync"},
 	"r": {"dledger", "dledger-3x3"},
+	"f": {"failover"},
 }
 
 // newOutage starts a deployment with drives, and its load.
@@ -113,6 +114,9 @@ func (o *outage) layOut(conf string) {
 			nodes := group(o, o.c, i*portsEach, files[3*i:3*i+3]...)
 			o.logs = append(o.logs, &brokerLog{name: fmt.Sprintf("RaftNode%02d", i), nodes: nodes})
 		}
+	case "f":
+		o.c = newCluster(o, 1, files)
+		o.logs = []*brokerLog{{name: brokerA, nodes: o.c.brokers}}
 	default:
 		o.c = pairs(o, conf)
 		b := o.c.brokers
@@ -149,7 +153,7 @@ func (o *outage) whole(l *brokerLog) bool {
 			have++
 		}
 	}
-	return ok && have >= len(l.nodes)
+	return ok && have >= len(l.nodes) && (!o.takesOver || paired(o, o.cl, l.nodes))
 }
 
 func (o *outage) awaitWhole(l *brokerLog) {
@@ -211,7 +215,7 @@ func (o *outage) mayLose(l *brokerLog, cut []*node) bool {
 func (o *outage) flushed(l *brokerLog) (pos int64) {
 	o.Helper()
 	nodes := l.nodes
-	if !o.sync {
+	if !o.sync || o.takesOver && !o.whole(l) {
 		nodes = []*node{o.leaderOf(l)} // its slaves follow it
 	}
 	for _, n := range nodes {

@@ -3,59 +3,35 @@
 package drills
 
 import (
-	"fmt"
-	"maps"
 	"math"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"rmq/client"
 	"rmq/internal/lab/fault"
+	"rmq/internal/lab/ledger"
 )
-
-// copyOf is a message as consumers can read it.
-type copyOf struct {
-	queue  client.MessageQueue
-	offset int64
-	stored time.Time
-}
-
-// findings are all messages that can be read, and what is wrong.
-type findings struct {
-	next  map[client.MessageQueue]int64
-	found map[string][]copyOf // by body
-	wrong map[string][]string // examples by what is wrong
-}
-
-func (f *findings) complain(what, format string, args ...any) {
-	f.wrong[what] = append(f.wrong[what], fmt.Sprintf(format, args...))
-}
 
 // judge ends the load and compares what producers and consumers know with what can be read, from the leaders and then in the
 // directories of all nodes.
 func (o *outage) judge() {
 	o.Helper()
 	o.load.end()
-	f := &findings{next: map[client.MessageQueue]int64{}, found: map[string][]copyOf{}, wrong: map[string][]string{}}
-	o.awaitConsumed(f)
-	o.load.mu.Lock()
-	o.judgeReceipts(f)
-	o.judgeTails(f)
-	o.run.Sent, o.run.Acked = int64(o.load.sent), int64(len(o.load.receipts))
-	o.load.mu.Unlock()
-	o.judgeTransactions(f)
-	for _, what := range slices.Sorted(maps.Keys(f.wrong)) {
-		list := f.wrong[what]
-		slices.Sort(list)
-		o.Errorf("%d %s, such as %s", len(list), what, strings.Join(list[:min(3, len(list))], "; "))
+	o.excuse()
+	found, violations := o.awaitConsumed()
+	if err := violations.Err(); err != nil {
+		o.Errorf("%v", err)
+		o.Logf("the receipt of %s: %+v", violations[0].ID, o.load.receipts[violations[0].ID])
 	}
-	o.Logf("%d messages acknowledged, %d of them lost as allowed; %d found", o.run.Acked, o.run.Lost, len(f.found))
+	o.judgeTails(found)
+	sent, acked := o.load.history.Count()
+	o.run.Sent, o.run.Acked = int64(sent), int64(acked)
+	o.Logf("%d messages acknowledged, %d of them lost as allowed; %d found", o.run.Acked, o.run.Lost, len(found))
 	for _, cl := range o.load.all { // while there are brokers to say good-bye to
 		closeClient(o, cl)
 	}
@@ -78,21 +54,22 @@ func (o *outage) noCorruption() {
 	}
 }
 
-// owed reports whether a message has to be there: no cut since its ack was allowed to take it.
-func (o *outage) owed(r receipt) bool {
-	l := o.logs[slices.IndexFunc(o.logs, func(l *brokerLog) bool { return l.name == r.broker })]
-	return !slices.ContainsFunc(l.cuts, func(c powerCut) bool { return !r.acked.After(c.over) && r.pos >= c.flushed })
-}
-
-// committed are the transactions that are to be delivered, if the broker still has them.
-func (o *outage) committed(body string) bool {
-	return kindOf(body) != "transactional" || o.load.tx.decide(body, client.Rollback) == client.Commit
+// excuse marks the messages that a cut since their ack was allowed to take.
+func (o *outage) excuse() {
+	for body, r := range o.load.receipts {
+		l := o.logs[slices.IndexFunc(o.logs, func(l *brokerLog) bool { return l.name == r.broker })]
+		if slices.ContainsFunc(l.cuts, func(c powerCut) bool { return !r.acked.After(c.over) && r.pos >= c.flushed }) {
+			o.load.history.Update(body, func(m *ledger.Message) { m.Excuse = "power cut" })
+		}
+	}
 }
 
 // awaitConsumed reads all topics until everything that is owed is there, and the group has consumed all that is there. When nothing
 // has come for half a minute, though it is due, the rest counts as lost or skipped.
-func (o *outage) awaitConsumed(f *findings) {
+func (o *outage) awaitConsumed() (found ledger.Found, v ledger.Violations) {
 	o.Helper()
+	found = ledger.Found{}
+	next := map[client.MessageQueue]int64{}
 	quiet := time.Now() // since then nothing has come
 	for _, r := range o.load.receipts {
 		if r.due.After(quiet) {
@@ -100,81 +77,40 @@ func (o *outage) awaitConsumed(f *findings) {
 		}
 	}
 	for before := 0; time.Since(quiet) < 30*time.Second; time.Sleep(100 * time.Millisecond) {
-		o.read(f)
-		now := o.waitsFor(f)
+		o.read(found, next)
+		v = append(o.load.history.Audit(found), o.load.history.AuditGroup(outageGroup, found)...)
+		now := len(v.Of(ledger.Missing, ledger.Skipped))
 		if now == 0 {
-			return
+			break
 		}
 		if now != before && time.Now().After(quiet) {
 			quiet = time.Now()
 		}
 		before = now
 	}
-}
-
-// waitsFor counts messages that are not consumed yet, or not there.
-func (o *outage) waitsFor(f *findings) (n int) {
-	o.load.mu.Lock()
-	defer o.load.mu.Unlock()
-	for body := range f.found {
-		if o.load.consumed[body] == 0 {
-			n++
-		}
-	}
-	for body, r := range o.load.receipts {
-		if len(f.found[body]) == 0 && o.owed(r) && o.committed(body) {
-			n++
-		}
-	}
-	return n
+	return found, v
 }
 
 // read reads what has come to the topics since the last time.
-func (o *outage) read(f *findings) {
+func (o *outage) read(found ledger.Found, next map[client.MessageQueue]int64) {
 	o.Helper()
 	for _, topic := range []string{plainTopic, laterTopic, txTopic} {
 		queues, err := o.cl.Admin().Queues(o.Context(), topic)
 		require.NoError(o, err)
 		for _, q := range queues {
-			f.next[q] = readQueue(o, o.cl, q, f.next[q], 0, func(m *client.MessageExt) {
-				f.found[string(m.Body)] = append(f.found[string(m.Body)], copyOf{q, m.QueueOffset, m.StoreTime})
+			next[q] = readQueue(o, o.cl, q, next[q], 0, func(m *client.MessageExt) {
+				collect(found)(m)
+				// A broker saves the progress of its delay levels every ten seconds, so each start may repeat that time once.
+				if body := string(m.Body); kindOf(body) == "delayed" {
+					o.load.history.Update(body, func(m *ledger.Message) { m.Repeats = 2 * o.run.Strikes })
+				}
 			})
 		}
 	}
 }
 
-// judgeReceipts looks for every acknowledged message.
-func (o *outage) judgeReceipts(f *findings) {
-	for body, r := range o.load.receipts {
-		kind, copies := kindOf(body), f.found[body]
-		switch {
-		case !o.committed(body) || len(copies) == 0 && !o.owed(r):
-		case len(copies) == 0:
-			f.complain(kind+" messages acknowledged and lost", "%s, stored by %s at %d, acknowledged at %s", body, r.broker, r.pos, r.acked.Format("15:04:05.000"))
-		}
-		for _, c := range copies {
-			if c.stored.UnixMilli() < r.due.UnixMilli() {
-				f.complain(kind+" messages delivered early", "%s by %v", body, r.due.Sub(c.stored))
-			}
-		}
-	}
-	// A broker saves the progress of its delay levels every ten seconds, so each start may repeat that time once.
-	for body, copies := range f.found {
-		most := 1
-		if kindOf(body) == "delayed" {
-			most += 2 * o.run.Strikes
-		}
-		if len(copies) > most {
-			f.complain(kindOf(body)+" messages there too often", "%s %d times, last at %s", body, len(copies), copies[len(copies)-1].stored.Format("15:04:05.000"))
-		}
-		if o.load.consumed[body] == 0 {
-			f.complain(kindOf(body)+" messages there and never consumed", "%s in %v at %d", body, copies[0].queue, copies[0].offset)
-		}
-	}
-}
-
 // judgeTails proves that what a cut has taken from a log was the end of it.
-func (o *outage) judgeTails(f *findings) {
+func (o *outage) judgeTails(found ledger.Found) {
 	for _, l := range o.logs {
 		for i, c := range l.cuts {
 			from := time.Time{}
@@ -186,7 +122,7 @@ func (o *outage) judgeTails(f *findings) {
 				if r.broker != l.name || kindOf(body) != "plain" || !r.acked.After(from) || r.acked.After(c.over) {
 					continue
 				}
-				if len(f.found[body]) > 0 {
+				if len(found[body]) > 0 {
 					there = max(there, r.pos)
 					continue
 				}
@@ -194,20 +130,11 @@ func (o *outage) judgeTails(f *findings) {
 				first, last = min(first, r.pos), max(last, r.pos)
 			}
 			if first < there {
-				f.complain("holes in a log", "%s lacks %d and has %d", l.name, first, there)
+				o.Errorf("a hole in a log: %s lacks %d and has %d", l.name, first, there)
 			}
 			if last > 0 {
 				o.run.Add(&fault.Run{W: fault.Bound{Reported: last + 1 - c.flushed, Measured: last + 1 - first}})
 			}
-		}
-	}
-}
-
-// judgeTransactions proves that nothing was delivered that was not committed.
-func (o *outage) judgeTransactions(f *findings) {
-	for body := range f.found {
-		if !o.committed(body) {
-			f.complain("transactions rolled back and delivered", "%s", body)
 		}
 	}
 }

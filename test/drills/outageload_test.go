@@ -16,6 +16,7 @@ import (
 
 	"rmq/client"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/ledger"
 )
 
 // The topics of an outage. One group consumes all of them.
@@ -37,16 +38,15 @@ type receipt struct {
 // outageLoad are applications at all brokers of a deployment: producers of plain, delayed and timed messages, one with
 // transactions, and a consumer of everything. Each has a client of its own.
 type outageLoad struct {
-	ctx  context.Context
-	stop context.CancelFunc
-	apps sync.WaitGroup
-	tx   *bookkeeping
-	all  []*client.Client
+	ctx     context.Context
+	stop    context.CancelFunc
+	apps    sync.WaitGroup
+	tx      *bookkeeping
+	all     []*client.Client
+	history *ledger.History // of all topics
 
 	mu       sync.Mutex
-	sent     int
 	receipts map[string]receipt // by body
-	consumed map[string]int     // by body
 	acks     map[string]int     // by the name of the broker
 	began    map[string]time.Time
 	first    map[string]time.Time // the first ack of a send that began after began
@@ -54,12 +54,13 @@ type outageLoad struct {
 
 func newOutageLoad(t testing.TB, c *deployment) *outageLoad {
 	t.Helper()
-	l := &outageLoad{receipts: map[string]receipt{}, consumed: map[string]int{}, acks: map[string]int{}, began: map[string]time.Time{}, first: map[string]time.Time{}}
+	l := &outageLoad{receipts: map[string]receipt{}, acks: map[string]int{}, began: map[string]time.Time{}, first: map[string]time.Time{}}
 	l.ctx, l.stop = context.WithCancel(t.Context())
 	for range 3 {
 		l.all = append(l.all, c.connect(t))
 	}
 	l.tx = newBookkeeping(t, l.all[0], txTopic)
+	l.history = &l.tx.history
 	l.tx.onHalf = func(body string, r *client.SendResult) { l.note(body, r, time.Now(), time.Time{}) }
 	l.consume(t, l.all[1])
 	p, err := l.all[2].NewProducer(client.ProducerOptions{Group: "Senders", Retries: -1})
@@ -101,11 +102,8 @@ func (l *outageLoad) end() {
 
 func (l *outageLoad) send(p *client.Producer, m *client.Message, due time.Time) {
 	began := time.Now()
-	res, err := p.Send(l.ctx, m)
-	l.mu.Lock()
-	l.sent++
-	l.mu.Unlock()
-	if err == nil {
+	l.history.Send(ledger.Message{ID: string(m.Body), Due: due})
+	if res, err := p.Send(l.ctx, m); err == nil {
 		l.note(string(m.Body), res, began, due)
 	}
 }
@@ -115,6 +113,7 @@ func (l *outageLoad) note(body string, res *client.SendResult, began, due time.T
 	if res.Status != client.SendOK {
 		return
 	}
+	l.history.Ack(body)
 	now, name := time.Now(), res.Queue.BrokerName
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -130,10 +129,8 @@ func (l *outageLoad) consume(t testing.TB, cl *client.Client) {
 	c, err := cl.NewPushConsumer(client.PushConsumerOptions{
 		Group: outageGroup, From: client.FromFirst, RebalanceInterval: 500 * time.Millisecond, ErrorDelay: 100 * time.Millisecond, CommitInterval: 500 * time.Millisecond,
 		Handler: func(_ context.Context, msgs []*client.MessageExt) error {
-			l.mu.Lock()
-			defer l.mu.Unlock()
 			for _, m := range msgs {
-				l.consumed[string(m.Body)]++
+				l.history.Deliver(string(m.Body), ledger.Delivery{Group: outageGroup, Finished: true})
 			}
 			return nil
 		},

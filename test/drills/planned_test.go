@@ -18,6 +18,7 @@ import (
 	"rmq/client"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/ledger"
 )
 
 const (
@@ -168,6 +169,8 @@ func (p *planned) awaitOutput(app *cluster.Process, word string) {
 	})
 }
 
+const sendFailed = "FAILED"
+
 // steadySend is one send of flow.Steady.
 type steadySend struct {
 	kind, key string
@@ -178,14 +181,13 @@ type steadySend struct {
 
 // steadyRun is the output of flow.Steady.
 type steadyRun struct {
-	sends      []steadySend
-	deliveries map[[2]string][]time.Time // by kind of consumer, and key
-	repeated   map[string]int            // by kind of consumer
+	sends   []steadySend
+	history ledger.History // each kind of consumer is a group
 }
 
 // parseSteady leaves out the sends outside from and to, and the repeated deliveries before from.
 func parseSteady(output string, from, to time.Time) *steadyRun {
-	r := &steadyRun{deliveries: map[[2]string][]time.Time{}, repeated: map[string]int{}}
+	r := &steadyRun{}
 	for line := range strings.Lines(output) {
 		f := strings.Fields(line)
 		if len(f) < 4 {
@@ -196,47 +198,41 @@ func parseSteady(output string, from, to time.Time) *steadyRun {
 		switch {
 		case err != nil:
 		case f[0] == "GOT":
-			key := [2]string{f[1], f[2]}
-			if r.deliveries[key] != nil && at.After(from) {
-				r.repeated[f[1]]++
-			}
-			r.deliveries[key] = append(r.deliveries[key], at)
+			r.history.Send(ledger.Message{ID: f[2]}) // a send is printed only once it has ended
+			r.history.Deliver(f[2], ledger.Delivery{Group: f[1], Arrived: at, Finished: true, Acked: from})
 		case f[0] == "SENT" && len(f) > 4 && at.After(from) && at.Before(to):
 			r.sends = append(r.sends, steadySend{kind: f[1], key: f[2], began: at, status: f[4], line: line})
+			r.history.Send(ledger.Message{ID: f[2]})
+			if f[4] != sendFailed {
+				r.history.Ack(f[2])
+			}
 		}
 	}
 	return r
 }
 
 func (r *steadyRun) judge(t *testing.T, name string) {
-	const failed = "FAILED"
 	counts := map[string]map[string]int{"plain": {}, "selector": {}}
 	for _, s := range r.sends {
 		counts[s.kind][s.status]++
-		if s.status == failed && counts[s.kind][failed] <= 5 {
+		if s.status == sendFailed && counts[s.kind][sendFailed] <= 5 {
 			t.Logf("%s %s: %s", s.began.Format(time.StampMilli), name, s.line)
 		}
 	}
 	t.Logf("%s: plain sends %v, with a selector %v", name, counts["plain"], counts["selector"])
 	assert.NotZero(t, counts["plain"]["SEND_OK"], name)
-	assert.Zero(t, counts["plain"][failed], "%s: failed sends", name)
+	assert.Zero(t, counts["plain"][sendFailed], "%s: failed sends", name)
 
 	for _, kind := range []string{"concurrent", "orderly"} {
 		var pause time.Duration
 		var pausedAt time.Time
-		missed := 0
 		for _, s := range r.sends {
-			switch got := r.deliveries[[2]string{kind, s.key}]; {
-			case s.status == failed:
-			case got == nil:
-				missed++
-			case got[0].Sub(s.began) > pause:
-				pause, pausedAt = got[0].Sub(s.began), s.began
+			if got := r.history.Deliveries(kind, s.key); s.status != sendFailed && got != nil && got[0].Arrived.Sub(s.began) > pause {
+				pause, pausedAt = got[0].Arrived.Sub(s.began), s.began
 			}
 		}
-		t.Logf("%s: %s consumers missed %d, got %d twice, paused for %v at most (%s)",
-			name, kind, missed, r.repeated[kind], pause, pausedAt.Format(time.StampMilli))
-		assert.Zero(t, missed+r.repeated[kind], "%s %s: missed or repeated", name, kind)
+		t.Logf("%s: %s consumers paused for %v at most (%s)", name, kind, pause, pausedAt.Format(time.StampMilli))
+		assert.NoError(t, r.history.AuditGroup(kind, nil).Err(), name)
 		assert.LessOrEqual(t, pause, longestPause, "%s %s", name, kind)
 	}
 }

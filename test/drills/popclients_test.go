@@ -12,6 +12,7 @@ import (
 
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/fault"
+	"rmq/internal/lab/ledger"
 	"rmq/proxy/v2"
 	"rmq/test/client5"
 )
@@ -24,6 +25,8 @@ type unreliable struct {
 	wish     client5.Wish
 	members  []*client5.Client
 	messages []*v2.Message // by member
+	receipts []ledger.Receipt
+	history  ledger.History
 	run      fault.PopRun
 }
 
@@ -57,8 +60,7 @@ func TestPopClients(t *testing.T) {
 				u.run = fault.PopRun{Fault: c.title, Strikes: rounds(t), Sent: rounds(t)}
 				u.join()
 				c.play(u)
-				report(t, &u.run)
-				require.Zero(t, u.run.Lost+u.run.Back+u.run.Early)
+				report(t, &u.run, &u.history, c.group)
 				require.Zero(t, lag(t, s.cl, s.leader(), c.group, popTopic))
 			})
 		})
@@ -79,6 +81,8 @@ func (u *unreliable) join() {
 		require.Len(u, got, 1)
 		u.members = append(u.members, c)
 		u.messages = append(u.messages, got[0])
+		u.history.Send(ledger.Message{ID: fmt.Sprint(i), Response: ledger.Acknowledged})
+		u.receipts = append(u.receipts, u.history.Deliver(string(got[0].Body), delivery(u.wish, got[0])))
 	}
 }
 
@@ -93,26 +97,18 @@ func (u *unreliable) takeOver(most time.Duration) (c *client5.Client, got []*v2.
 		require.NoError(u, err)
 		for _, m := range more {
 			u.run.Waits = append(u.run.Waits, float64(time.Since(began).Milliseconds()))
-			u.checkDue(m)
+			d := delivery(w, m)
+			d.Finished = true
+			u.history.Deliver(string(m.Body), d)
 		}
 		got = append(got, more...)
 	}
 	return c, got
 }
 
-// checkDue counts a message that has just come again within its invisible time.
-func (u *unreliable) checkDue(m *v2.Message) {
-	for _, first := range u.messages {
-		if string(first.Body) == string(m.Body) && time.Since(takenAt(first)) < u.wish.Invisible-clockStep {
-			u.run.Early++
-		}
-	}
-}
-
 // inherit requires that the reliable member gets all messages, and acknowledges them after between has run.
 func (u *unreliable) inherit(between func()) {
 	c, got := u.takeOver(2 * time.Minute)
-	u.run.Lost = u.run.Sent - len(got)
 	between()
 	if len(got) > 0 {
 		require.NoError(u, c.Ack(u.Context(), u.wish, got...))
@@ -143,9 +139,12 @@ func (u *unreliable) answerLate() {
 
 // workLong lasts longer than a broker waits for clients after its start, and than the 60 s for which Apache's proxy hides a message.
 func (u *unreliable) workLong() {
-	_, got := u.takeOver(70 * time.Second)
-	u.run.Early += len(got)
+	u.takeOver(70 * time.Second)
 	for i, c := range u.members {
+		u.receipts[i](func(d *ledger.Delivery) {
+			d.Hidden = time.Now()
+			d.Finished = true
+		})
 		require.NoError(u, c.Ack(u.Context(), u.wish, u.messages[i]))
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"sync"
 	"syscall"
@@ -20,7 +21,9 @@ import (
 	"rmq/internal/lab/drive"
 	"rmq/internal/lab/fault"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/ledger"
 	"rmq/remoting/protocol"
+	"rmq/replication/modes"
 )
 
 // grpcPort returns a port that is free on every host, and the flag that gives it to a broker.
@@ -38,18 +41,16 @@ type popFault struct {
 	start func(t *testing.T, flags ...string) (s *succession, strike func(leader *node))
 }
 
+// popFaults run beside the kill of the leader in each mode.
 var popFaults = []popFault{
-	{"kill", "kill -9 of one broker, restart", killing(alone)},
-	{"promotion", "kill -9 of a SYNC_MASTER, promotion of its slave", killing(pair)},
-	{"election", "kill -9 of the leader of a raft group", killing(three)},
 	{"transfer", "transfer of the lead in a raft group", transferring},
 	{"power", "power cut of one broker, SYNC_FLUSH", cutting(false)},
 	{"blackout", "power cut of a whole raft group, SYNC_FLUSH", cutting(true)},
 }
 
-func killing(topology func(*testing.T, ...string) *succession) func(*testing.T, ...string) (*succession, func(*node)) {
+func killing(start topology) func(*testing.T, ...string) (*succession, func(*node)) {
 	return func(t *testing.T, flags ...string) (*succession, func(*node)) {
-		s := topology(t, flags...)
+		s := start(t, flags...)
 		return s, func(leader *node) {
 			leader.Kill()
 			s.goOn(leader)
@@ -118,7 +119,11 @@ const popSeed = 5
 // Proves, for consumers that speak gRPC: a fault of brokers during a receive, an acknowledgement or a renewal loses no message, brings
 // back none that was acknowledged, and shows none that is invisible. Each fault falls RMQ_ROUNDS times into each of the three calls.
 func TestPopFaults(t *testing.T) {
-	for _, f := range popFaults {
+	all := slices.Clone(popFaults)
+	for _, mode := range modes.Names() {
+		all = append(all, popFault{"kill-" + mode, fault.PopKills[mode], killing(topologies[mode])})
+	}
+	for _, f := range all {
 		t.Run(f.id, func(t *testing.T) {
 			t.Parallel()
 			f.play(t)
@@ -160,13 +165,15 @@ func (f popFault) play(t *testing.T) {
 	}
 	l.ending.Store(true)
 	l.producers.Wait()
-	done := func() bool { return len(l.missing()) == 0 && lag(t, s.cl, s.leader(), popGroup, popTopic) == 0 }
+	done := func() bool {
+		return lag(t, s.cl, s.leader(), popGroup, popTopic) == 0 && len(l.history.AuditGroup(popGroup, nil).Of(ledger.Skipped)) == 0
+	}
 	// After a power cut or a promotion, a broker holds the offsets of groups back for two minutes.
 	for end := time.Now().Add(4 * time.Minute); !done() && time.Now().Before(end); {
 		time.Sleep(100 * time.Millisecond)
 	}
-	l.judge(t, r)
-	report(t, r)
+	l.countRepeats(r)
+	report(t, r, &l.history, popGroup)
 	require.Zero(t, lag(t, s.cl, s.leader(), popGroup, popTopic), "messages are stuck")
 }
 
@@ -209,9 +216,17 @@ func lag(t testing.TB, cl *client.Client, n *node, group, topic string) (sum int
 
 var reporting sync.Mutex
 
-// report logs a run, and saves it if RMQ_RESULTS names a directory.
-func report(t testing.TB, r *fault.PopRun) {
+// report audits a group, logs its run, and saves it if RMQ_RESULTS names a directory.
+func report(t testing.TB, r *fault.PopRun, h *ledger.History, group string) {
 	t.Helper()
+	v := h.AuditGroup(group, nil)
+	if err := v.Err(); err != nil {
+		t.Error(err)
+	}
+	_, r.Sent = h.Count()
+	r.Lost = len(v.Of(ledger.Skipped))
+	r.Back = len(v.Of(ledger.Returned))
+	r.Early = len(v.Of(ledger.Visible))
 	t.Logf("%+v", *r)
 	if dir := os.Getenv("RMQ_RESULTS"); dir != "" {
 		r.Build = environment().Commit

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"rmq/internal/lab/fault"
+	"rmq/internal/lab/ledger"
 	"rmq/internal/run"
 	"rmq/proxy/v2"
 	"rmq/test/client5"
@@ -37,22 +38,6 @@ const (
 	popCalls
 )
 
-// delivery is one time that a consumer got a message.
-type delivery struct {
-	attempt  int32
-	taken    time.Time // by the broker, as the receipt has it
-	arrived  time.Time
-	due      time.Time // the message must not come again before
-	finished bool      // the consumer tried to acknowledge it
-	acked    time.Time // when the broker confirmed that; zero: never
-}
-
-func (d *delivery) String() string {
-	const clock = "15:04:05.000"
-	return fmt.Sprintf("{attempt %d, taken %s, arrived %s, due %s, finished %t, acknowledged %s}",
-		d.attempt, d.taken.Format(clock), d.arrived.Format(clock), d.due.Format(clock), d.finished, d.acked.Format(clock))
-}
-
 // popLoad is producers and a group of consumers that speak gRPC, with a record of what each of them saw.
 type popLoad struct {
 	workers   sync.WaitGroup
@@ -62,14 +47,15 @@ type popLoad struct {
 	acks      atomic.Int64            // that brokers have confirmed
 	newest    atomic.Int64            // when the newest confirmed acknowledgement began, ns
 
-	mu   sync.Mutex
-	sent map[string]bool // ids of the messages that brokers have acknowledged
-	got  map[string][]*delivery
+	history ledger.History
+
+	mu       sync.Mutex
+	attempts map[string]int // the highest that a broker has counted, by message
 }
 
 // startPopLoad runs the load until the test ends. Its clients begin at different addresses.
 func startPopLoad(t testing.TB, seed uint64, broker string, addrs []string) *popLoad {
-	l := &popLoad{sent: map[string]bool{}, got: map[string][]*delivery{}}
+	l := &popLoad{attempts: map[string]int{}}
 	for i := range l.begins {
 		l.begins[i] = make(chan struct{})
 	}
@@ -101,10 +87,9 @@ const popPace = 10 * time.Millisecond
 func (l *popLoad) produce(ctx context.Context, c *client5.Client) {
 	for i := 0; !l.ending.Load() && run.Sleep(ctx, popPace, nil); i++ {
 		id := fmt.Sprint(c.ID, "-", i)
+		l.history.Send(ledger.Message{ID: id})
 		if c.Send(ctx, popTopic, id, []byte(id)) == nil {
-			l.mu.Lock()
-			l.sent[id] = true
-			l.mu.Unlock()
+			l.history.Ack(id)
 		}
 	}
 }
@@ -128,9 +113,9 @@ func (l *popLoad) consume(ctx context.Context, c *client5.Client, w client5.Wish
 			continue
 		}
 		attempt++
-		deliveries := l.note(all, w.Invisible)
+		receipts := l.note(all, w)
 		for i, m := range all {
-			l.work(ctx, c, w, m, deliveries[i], rnd.IntN(100))
+			l.work(ctx, c, w, m, receipts[i], rnd.IntN(100))
 		}
 	}
 }
@@ -141,38 +126,39 @@ func takenAt(m *v2.Message) time.Time {
 	return time.UnixMilli(millis)
 }
 
+// delivery returns the record of a message that has just arrived.
+func delivery(w client5.Wish, m *v2.Message) ledger.Delivery {
+	return ledger.Delivery{Group: w.Group, Taken: takenAt(m), Arrived: time.Now(), Hidden: takenAt(m).Add(w.Invisible - clockStep)}
+}
+
 // note records the messages of an answer.
-func (l *popLoad) note(all []*v2.Message, invisible time.Duration) (deliveries []*delivery) {
-	now := time.Now()
-	l.mu.Lock()
-	defer l.mu.Unlock()
+func (l *popLoad) note(all []*v2.Message, w client5.Wish) (receipts []ledger.Receipt) {
 	for _, m := range all {
-		d := &delivery{attempt: m.SystemProperties.GetDeliveryAttempt(), taken: takenAt(m), arrived: now}
-		d.due = d.taken.Add(invisible)
-		l.got[string(m.Body)] = append(l.got[string(m.Body)], d)
-		deliveries = append(deliveries, d)
+		id := string(m.Body)
+		receipts = append(receipts, l.history.Deliver(id, delivery(w, m)))
+		l.mu.Lock()
+		l.attempts[id] = max(l.attempts[id], int(m.SystemProperties.GetDeliveryAttempt()))
+		l.mu.Unlock()
 	}
-	return deliveries
+	return receipts
 }
 
 // work handles one message. luck, from 0 to 99, chooses how.
-func (l *popLoad) work(ctx context.Context, c *client5.Client, w client5.Wish, m *v2.Message, d *delivery, luck int) {
+func (l *popLoad) work(ctx context.Context, c *client5.Client, w client5.Wish, m *v2.Message, record ledger.Receipt, luck int) {
 	switch {
 	case l.ending.Load():
 	case luck < 3 && w.Invisible > 0: // forgotten
 		return
 	case luck < 6: // forgotten, and invisible for longer than at first
-		l.renew(ctx, c, w, m, d, leastInvisible+5*time.Second)
+		l.renew(ctx, c, w, m, record, leastInvisible+5*time.Second)
 		return
 	case luck < 12: // given back
-		l.renew(ctx, c, w, m, d, time.Duration(luck)*100*time.Millisecond)
+		l.renew(ctx, c, w, m, record, time.Duration(luck)*100*time.Millisecond)
 		return
 	case luck < 40:
-		l.renew(ctx, c, w, m, d, leastInvisible)
+		l.renew(ctx, c, w, m, record, leastInvisible)
 	}
-	l.mu.Lock()
-	d.finished = true
-	l.mu.Unlock()
+	record(func(d *ledger.Delivery) { d.Finished = true })
 	var began time.Time
 	err := l.insist(ctx, inAck, w, func() error {
 		began = time.Now()
@@ -181,9 +167,9 @@ func (l *popLoad) work(ctx context.Context, c *client5.Client, w client5.Wish, m
 	if err != nil {
 		return
 	}
+	record(func(d *ledger.Delivery) { d.Acked = time.Now().Add(clockStep) })
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	d.acked = time.Now()
 	l.acks.Add(1)
 	l.newest.Store(max(l.newest.Load(), began.UnixNano()))
 }
@@ -199,52 +185,25 @@ func (l *popLoad) insist(ctx context.Context, call int, w client5.Wish, f func()
 	}
 }
 
-func (l *popLoad) renew(ctx context.Context, c *client5.Client, w client5.Wish, m *v2.Message, d *delivery, invisible time.Duration) {
-	due := time.Now().Add(invisible)
+func (l *popLoad) renew(ctx context.Context, c *client5.Client, w client5.Wish, m *v2.Message, record ledger.Receipt, invisible time.Duration) {
+	due := time.Now().Add(invisible - clockStep)
 	err := l.insist(ctx, inRenewal, w, func() error { return c.Renew(ctx, w, m, invisible) })
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if err == nil || due.Before(d.due) { // a call that has failed may have taken effect
-		d.due = due
-	}
-}
-
-// missing returns the messages that brokers have acknowledged and that no consumer has finished yet.
-func (l *popLoad) missing() (ids []string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for id := range l.sent {
-		if !slices.ContainsFunc(l.got[id], func(d *delivery) bool { return d.finished }) {
-			ids = append(ids, id)
+	record(func(d *ledger.Delivery) {
+		if err == nil || due.Before(d.Hidden) { // a call that has failed may have taken effect
+			d.Hidden = due
 		}
-	}
-	return ids
+	})
 }
 
-// judge counts what happened to the messages, and fails the test for each broken promise.
-func (l *popLoad) judge(t testing.TB, r *fault.PopRun) {
-	t.Helper()
-	missing := l.missing()
+// countRepeats counts the deliveries that break no guarantee, but cost work.
+func (l *popLoad) countRepeats(r *fault.PopRun) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r.Lost = len(missing)
-	for _, id := range missing[:min(len(missing), 10)] {
-		t.Errorf("%s is lost; its deliveries: %v", id, l.got[id])
-	}
-	r.Sent = len(l.sent)
-	for id, all := range l.got {
-		slices.SortFunc(all, func(a, b *delivery) int { return a.taken.Compare(b.taken) })
-		r.Unanswered += max(int(all[len(all)-1].attempt)-len(all), 0)
-		for i, d := range all[1:] {
-			before := all[:i+1]
-			switch last := all[i]; {
-			case slices.ContainsFunc(before, func(b *delivery) bool { return !b.acked.IsZero() && d.taken.After(b.acked.Add(clockStep)) }):
-				r.Back++
-				t.Errorf("%s came again after its acknowledgement: %v", id, all)
-			case d.arrived.Before(last.due.Add(-clockStep)):
-				r.Early++
-				t.Errorf("%s came again while it was invisible: %v", id, all)
-			case last.finished:
+	for id, attempts := range l.attempts {
+		all := l.history.Deliveries(popGroup, id)
+		r.Unanswered += max(attempts-len(all), 0)
+		for _, d := range all[:len(all)-1] {
+			if d.Finished {
 				r.Doubles++
 			}
 		}

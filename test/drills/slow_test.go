@@ -118,7 +118,8 @@ func TestRobustSlowClients(t *testing.T) {
 	from := l.total()
 	var beside []time.Duration // by second: first the broker works off what they have asked
 	for range seconds {
-		for end := time.Now().Add(time.Second); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+		for range 50 {
+			time.Sleep(20 * time.Millisecond) // between samples
 			peak = max(peak, b.anonBytes(t))
 		}
 		beside = append(beside, l.p99())

@@ -23,6 +23,7 @@ import (
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/fault"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/ledger"
 	"rmq/replication"
 )
 
@@ -35,31 +36,31 @@ type blow struct {
 }
 
 var blows = []blow{
-	{"kill -9 of the leader", "F01", "nasr", func(x *soak) { x.killLeader() }},
-	{"kill -9 of all", "F04", "nasr", func(x *soak) { x.killAll() }},
-	{"stop in order", "F60", "nasr", func(x *soak) { x.stopInOrder(x.anyOf(x.c.brokers)) }},
-	{"power cut at the leader", "F10", "nasr", func(x *soak) { x.cutLeader() }},
-	{"power cut at a follower", "F11", "asr", func(x *soak) { x.cutFollower() }},
-	{"power cut at all", "F12", "nasr", func(x *soak) { x.cutAll() }},
-	{"failed sync of the log", "F22", "nasr", func(x *soak) { x.failSync() }},
-	{"failed syncs of queues, then a power cut", "F10", "nasr", (*soak).failQueueSync},
-	{"full disk", "F20", "nasr", func(x *soak) { x.fillDisk(slices.Sorted(maps.Keys(full))[x.rnd.IntN(len(full))]) }},
-	{"cut links", "F40", "as", func(x *soak) {
+	{"kill -9 of the leader", "F01", "nasrf", func(x *soak) { x.killLeader() }},
+	{"kill -9 of all", "F04", "nasrf", func(x *soak) { x.killAll() }},
+	{"stop in order", "F60", "nasrf", func(x *soak) { x.stopInOrder(x.anyOf(x.c.brokers)) }},
+	{"power cut at the leader", "F10", "nasrf", func(x *soak) { x.cutLeader() }},
+	{"power cut at a follower", "F11", "asrf", func(x *soak) { x.cutFollower() }},
+	{"power cut at all", "F12", "nasrf", func(x *soak) { x.cutAll() }},
+	{"failed sync of the log", "F22", "nasrf", func(x *soak) { x.failSync() }},
+	{"failed syncs of queues, then a power cut", "F10", "nasrf", (*soak).failQueueSync},
+	{"full disk", "F20", "nasrf", func(x *soak) { x.fillDisk(slices.Sorted(maps.Keys(full))[x.rnd.IntN(len(full))]) }},
+	{"cut links", "F40", "asf", func(x *soak) {
 		x.cutOff(x.awaitLeader(), []cluster.LinkState{{Hole: true}, {Reset: true}}[x.rnd.IntN(2)])
 	}},
-	{"isolated leader", "F41", "r", func(x *soak) { x.isolateLeader() }},
-	{"isolated leader, and no room for what it has to cut", "F41", "r", func(x *soak) {
+	{"isolated leader", "F41", "rf", func(x *soak) { x.isolateLeader() }},
+	{"isolated leader, and no room for what it has to cut", "F41", "rf", func(x *soak) {
 		x.rules(x.awaitLeader(), "create *broken* err=ENOSPC", "allocate *broken* err=ENOSPC", "write *broken* err=ENOSPC")
 		x.isolateLeader()
 	}},
-	{"disks above the warning level", "F20", "nasr", (*soak).crowd},
+	{"disks above the warning level", "F20", "nasrf", (*soak).crowd},
 	{"kill -9 of the leader while a follower lags", "F01", "r", (*soak).killWhileOneLags},
-	{"transfer of leadership", "F60", "r", func(x *soak) { x.transferTo(x.anyOf(x.others(x.awaitLeader()))) }},
+	{"transfer of leadership", "F60", "rf", func(x *soak) { x.transferTo(x.anyOf(x.others(x.awaitLeader()))) }},
 	{"promotion of a slave", "F03", "as", (*soak).promotion},
-	{"wiped member", "F29", "asr", (*soak).wipe},
+	{"wiped member", "F29", "asrf", (*soak).wipe},
 	{"new member", "F29", "r", (*soak).newMember},
-	{"follower far behind", "F01", "asr", (*soak).fallBehind},
-	{"delayed messages", "F01", "nasr", (*soak).delayed},
+	{"follower far behind", "F01", "asrf", (*soak).fallBehind},
+	{"delayed messages", "F01", "nasrf", (*soak).delayed},
 }
 
 // soak is a cluster that lives through many faults, while messages expire and queues fall asleep and wake up.
@@ -73,7 +74,7 @@ var shortSoak = []struct {
 	mode  string
 	seed  uint64
 	blows int
-}{{"nS", 1, 5}, {"aA", 1, 5}, {"rS", 1, 6}}
+}{{"nS", 1, 5}, {"aA", 1, 5}, {"rS", 1, 6}, {"fS", 1, 2}}
 
 // TestSoak proves that acknowledged messages stay while everything goes on at once: retention, restarts, power cuts,
 // failing disks, promotions, changes of leader and of members, and queues that nothing is written to for long, in random
@@ -85,7 +86,7 @@ var shortSoak = []struct {
 func TestSoak(t *testing.T) {
 	if os.Getenv("RMQ_SEED") != "" {
 		seed := labtest.Seed(t)
-		for _, mode := range soakModes(t) {
+		for _, mode := range columns(t) {
 			soakOnce(t, mode, seed, 0)
 		}
 		return
@@ -96,13 +97,14 @@ func TestSoak(t *testing.T) {
 		}
 		return
 	}
-	modes := soakModes(t)
-	for i := range labtest.Rounds(t, 32) {
+	modes := columns(t)
+	for i := range labtest.Rounds(t, 4*len(fault.Modes)) {
 		soakOnce(t, modes[i%len(modes)], rand.Uint64N(1e9), 0)
 	}
 }
 
-func soakModes(t *testing.T) []string {
+// columns returns those in RMQ_MODES, or all.
+func columns(t *testing.T) []string {
 	t.Helper()
 	names := os.Getenv("RMQ_MODES")
 	if names == "" {
@@ -116,6 +118,9 @@ func soakModes(t *testing.T) []string {
 // soakOnce plays one cluster with a seed: so many blows, or as many as the seed says.
 func soakOnce(t *testing.T, mode string, seed uint64, many int) {
 	t.Run(fmt.Sprintf("%s/seed=%d", mode, seed), func(t *testing.T) {
+		if many > 0 { // the short form, which records nothing
+			t.Parallel()
+		}
 		run := fault.Run{Key: seed, Started: time.Now().UTC().Truncate(time.Second), Faults: map[string]int{}}
 		x := &soak{trial: newTrial(t, mode, fault.Play{Faults: true}, &run)}
 		x.play.Links, x.kept = x.replicated, true
@@ -188,6 +193,7 @@ func (x *soak) live(many int) {
 		x.run.Faults[b.name]++
 		x.spec = fault.Row(b.row)
 		before := x.run.Lost
+		x.awaitPartner()
 		b.do(x)
 		if p := x.spec.Promise(x.mode); !x.Failed() && (p == fault.LossW || p == fault.LossL) {
 			x.run.Allowed += x.run.Lost - before
@@ -370,10 +376,10 @@ func (x *soak) wipe() {
 		n.Args = append(n.Args, asSlave...) // it has forgotten that it was replaced
 	}
 	x.filled(n)
-	if !x.raft { // the node may have another name now: after a power cut its master would wait for the old one
+	if !x.failsOver { // the node may have another name now: after a power cut its master would wait for the old one
 		labtest.Eventually(x, time.Minute, "the master counts only on slaves that there are", func() bool { return len(x.countedOn(x.awaitLeader())) <= 1 })
 	}
-	if x.raft && x.rnd.IntN(2) == 0 {
+	if x.failsOver && x.rnd.IntN(2) == 0 {
 		x.step("%s is to lead", n.addr())
 		x.transferTo(n)
 	}
@@ -469,21 +475,12 @@ func (x *soak) delayed() {
 	labtest.Eventually(x, time.Minute, "delayed messages arrive", func() bool {
 		time.Sleep(50 * time.Millisecond) // how often it looks
 		h := readNode(x, x.rpc, x.awaitLeader().addr(), topicOfDelayed, 1, nil)
-		there := map[int64]bool{}
+		r := ledger.NewReading(x.late.books())
 		for _, s := range h.queues[0] {
-			if s != nil {
-				there[s.n] = true
+			if s != nil && r.Take(s.n, func() string { return topicOfDelayed }) {
+				x.late.write(s.n).outcome = unknown // from now on it may expire
 			}
 		}
-		left := 0
-		for n, wr := range x.late.writes() {
-			switch {
-			case there[n]:
-				wr.outcome = unknown // from now on it may expire
-			case wr.outcome == acked:
-				left++
-			}
-		}
-		return left == 0
+		return len(slices.Collect(r.Lost())) == 0
 	})
 }

@@ -41,6 +41,7 @@ func refusal(t *testing.T, program, home string, args ...string) string {
 // names the key, the port or the directory, and what to do; and that nothing of that harms a broker that
 // runs.
 func TestRobustRefusedStart(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, []string{"conf/single/broker.conf"})
 	c.start(t)
 	ns, b := c.namesrvs[0], c.brokers[0]

@@ -103,7 +103,11 @@ func forgedPeer(x *trial) {
 	if x.raft {
 		strangers(x, leader, first, first.Peer, ofGroups("broker-a", 4194304), `node=n0`)
 	} else {
-		strangers(x, leader, leader, leader.Peer, ofPairs(), `node=broker-a:0`)
+		master := `node=broker-a:0`
+		if x.takesOver {
+			master = "node=broker-a@" + leader.addr() + " remote=127.0.0.1:"
+		}
+		strangers(x, leader, leader, leader.Peer, ofPairs(), master)
 		slave := x.others(leader)[0]
 		strangers(x, leader, slave, slave.Peer, common(pairOpening), `node=broker-a:1`)
 	}

@@ -200,6 +200,7 @@ func awaitLeads(t testing.TB, cl *client.Client, nodes []*node, but *node) *node
 // and writes go on without an operator; the dead one comes back and cuts what diverges; all
 // three are equal byte by byte; clients do not notice the death of a name server.
 func TestDrillGroup(t *testing.T) {
+	t.Parallel()
 	c, nodes, cl := startGroup(t, 2)
 	leader := awaitLeads(t, cl, nodes, nil)
 	createTopic(t, cl, leader, "Group", 4)

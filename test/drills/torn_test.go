@@ -20,6 +20,7 @@ import (
 // Proves that a broker whose tables are torn, empty, garbage or missing starts, names the file
 // and loses nothing that was committed, also when the backup is no better.
 func TestRobustTornTables(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 1, []string{"conf/single/broker.conf"}, "--flush-consumer-offset-interval=200")
 	c.start(t)
 	b := c.brokers[0]

@@ -14,6 +14,8 @@ import (
 
 	"rmq/client"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/ledger"
+	"rmq/internal/lab/repeat"
 	"rmq/internal/run"
 )
 
@@ -189,4 +191,33 @@ func readQueue(t testing.TB, cl *client.Client, q client.MessageQueue, from, lea
 		require.Equal(t, from, res.Next, "%v", q)
 	}
 	return from
+}
+
+// collect returns a reader that adds messages to found, by their body.
+func collect(found ledger.Found) func(*client.MessageExt) {
+	return func(m *client.MessageExt) { found.Add(string(m.Body), ledger.Copy{Stored: m.StoreTime}) }
+}
+
+// readTopic reads all queues of a topic.
+func readTopic(t testing.TB, cl *client.Client, topic string) ledger.Found {
+	t.Helper()
+	queues, err := cl.Admin().Queues(t.Context(), topic)
+	require.NoError(t, err)
+	found := ledger.Found{}
+	for _, q := range queues {
+		readQueue(t, cl, q, 0, 0, collect(found))
+	}
+	return found
+}
+
+// awaitAudit waits until no message is on its way any more, and requires that the audit finds nothing.
+func awaitAudit(t testing.TB, audit func() ledger.Violations) {
+	t.Helper()
+	require.NoError(t, repeat.Until(t.Context(), time.Minute, 100*time.Millisecond, func() error {
+		v := audit()
+		if len(v) > len(v.Of(ledger.Missing, ledger.Skipped)) {
+			return repeat.Final(v.Err())
+		}
+		return v.Err()
+	}))
 }

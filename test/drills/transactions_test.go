@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,6 +17,8 @@ import (
 
 	"rmq/client"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/ledger"
+	"rmq/replication/modes"
 )
 
 // askOften has transactions checked quickly, and never given up.
@@ -23,16 +26,17 @@ var askOften = []string{"--transaction-time-out=300", "--transaction-check-inter
 
 // bookkeeping is an application that decides each transaction once, and remembers what it has decided.
 type bookkeeping struct {
-	cl    *client.Client
-	p     *client.Producer
-	topic string
+	cl      *client.Client
+	p       *client.Producer
+	topic   string
+	history ledger.History
 	// onHalf, if set, is called with every half message that a broker has acknowledged.
 	onHalf func(body string, r *client.SendResult)
 
 	mu      sync.Mutex
 	rnd     *rand.Rand
 	sent    int
-	decided map[string]client.Outcome
+	decided atomic.Int64
 
 	ops     map[string]time.Time // op records by the offset of the half message
 	opsRead int64
@@ -41,7 +45,7 @@ type bookkeeping struct {
 func newBookkeeping(t testing.TB, cl *client.Client, topic string) *bookkeeping {
 	t.Helper()
 	seed := labtest.Seed(t)
-	b := &bookkeeping{cl: cl, topic: topic, rnd: rand.New(rand.NewPCG(seed, 1)), decided: map[string]client.Outcome{}, ops: map[string]time.Time{}}
+	b := &bookkeeping{cl: cl, topic: topic, rnd: rand.New(rand.NewPCG(seed, 1)), ops: map[string]time.Time{}}
 	p, err := cl.NewProducer(client.ProducerOptions{Group: "books", Retries: -1, CheckTransaction: client.CheckFunc(func(_ context.Context, m *client.MessageExt) client.Outcome {
 		return b.decide(string(m.Body), client.Rollback) // its producer has not heard that it is stored
 	})})
@@ -52,12 +56,20 @@ func newBookkeeping(t testing.TB, cl *client.Client, topic string) *bookkeeping 
 
 // decide is the outcome of a message, which is wish if there is none yet.
 func (b *bookkeeping) decide(body string, wish client.Outcome) client.Outcome {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if _, ok := b.decided[body]; !ok {
-		b.decided[body] = wish
-	}
-	return b.decided[body]
+	outcome := client.Rollback
+	b.history.Update(body, func(m *ledger.Message) {
+		if m.Transaction == ledger.Open {
+			b.decided.Add(1)
+			m.Transaction = ledger.RolledBack
+			if wish == client.Commit {
+				m.Transaction = ledger.Committed
+			}
+		}
+		if m.Transaction == ledger.Committed {
+			outcome = client.Commit
+		}
+	})
+	return outcome
 }
 
 // send sends a message in a transaction. between runs when it is stored and has no outcome yet. What the broker is told is the outcome, or
@@ -70,7 +82,9 @@ func (b *bookkeeping) send(ctx context.Context, between func()) (*client.Transac
 		wish = client.Rollback
 	}
 	b.mu.Unlock()
+	b.history.Send(ledger.Message{ID: body, Transaction: ledger.Open})
 	return b.p.SendTransaction(ctx, &client.Message{Topic: b.topic, Body: []byte(body)}, func(_ context.Context, r *client.SendResult) client.Outcome {
+		b.history.Ack(body)
 		if b.onHalf != nil {
 			b.onHalf(body, r)
 		}
@@ -101,12 +115,6 @@ func (b *bookkeeping) work(t testing.TB) (stop func()) {
 	}
 }
 
-func (b *bookkeeping) count() int {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return len(b.decided)
-}
-
 // audit waits until no transaction is open at a broker, and proves that what was committed can be read once, and nothing else.
 func (b *bookkeeping) audit(t testing.TB, n *node) {
 	t.Helper()
@@ -115,34 +123,9 @@ func (b *bookkeeping) audit(t testing.TB, n *node) {
 		return regexp.MustCompile(`(?m)^rocketmq_half_messages{.*topic="` + b.topic + `"} 0$`).MatchString(text)
 	})
 	caughtUp(t, n) // what ended last is in its queue a moment later
-	found := b.stored(t)
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	committed := 0
-	for body, outcome := range b.decided {
-		want := 0
-		if outcome == client.Commit {
-			want = 1
-			committed++
-		}
-		require.Equal(t, want, found[body], "%s, decided %v", body, outcome)
-	}
-	require.Len(t, found, committed)
-	t.Logf("%d transactions, %d committed", len(b.decided), committed)
-}
-
-// stored counts what consumers can read.
-func (b *bookkeeping) stored(t testing.TB) map[string]int {
-	t.Helper()
-	queues, err := b.cl.Admin().Queues(t.Context(), b.topic)
-	require.NoError(t, err)
-	found := map[string]int{}
-	for _, q := range queues {
-		end, err := b.cl.MaxOffset(t.Context(), q)
-		require.NoError(t, err)
-		readQueue(t, b.cl, q, 0, end, func(m *client.MessageExt) { found[string(m.Body)]++ })
-	}
-	return found
+	found := readTopic(t, b.cl, b.topic)
+	require.NoError(t, b.history.Audit(found).Err())
+	t.Logf("%d transactions, %d committed", b.decided.Load(), len(found))
 }
 
 // steps are those of a transaction that commits. One that rolls back has no second one: the op record is its outcome.
@@ -201,11 +184,11 @@ func transactionKills(t *testing.T, s *succession) {
 			}
 			leader := s.leader()
 			r := b.killAt(t, leader, step)
-			killed, n := time.Now(), b.count()
+			killed, n := time.Now(), b.decided.Load()
 			s.goOn(leader)
 			labtest.Eventually(t, time.Minute, "transactions go on", func() bool {
 				_, err := b.send(t.Context(), func() {})
-				return err == nil && b.count() > n+20
+				return err == nil && b.decided.Load() > n+20
 			})
 			stop()
 			b.audit(t, s.leader())
@@ -221,11 +204,9 @@ func transactionKills(t *testing.T, s *succession) {
 	t.Logf("%d of %d kills came between an outcome and its op record", between, rounds(t))
 }
 
-// Proves that kill -9 of a broker at any step of a transaction loses no committed message, and delivers none twice and none that was rolled back.
-func TestDrillSingleTransactions(t *testing.T) { transactionKills(t, alone(t, askOften...)) }
-
-// Proves the same of a group whose leader is killed: the next one goes on with the transactions.
-func TestDrillGroupTransactions(t *testing.T) { transactionKills(t, three(t, askOften...)) }
-
-// Proves the same of a pair whose master is killed and whose slave is promoted, in turn.
-func TestDrillPromotedTransactions(t *testing.T) { transactionKills(t, pair(t, askOften...)) }
+// Proves that kill -9 of the leader at any step of a transaction loses no committed message, and delivers none twice and
+// none that was rolled back.
+func TestDrillTransactions(t *testing.T) {
+	short := []string{modes.None, modes.Raft, modes.SyncFailover}
+	inEachMode(t, short, func(t *testing.T, start topology) { transactionKills(t, start(t, askOften...)) })
+}

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/fault"
+	"rmq/replication/modes"
 	"rmq/results"
 )
 
@@ -13,5 +14,17 @@ import (
 func TestEvents(t *testing.T) {
 	for _, name := range results.FailoverEvents() {
 		require.NotNil(t, fault.Event(name), name)
+	}
+}
+
+// Proves that each mode of the registry has its own columns, with a guarantee in every row.
+func TestEveryMode(t *testing.T) {
+	for _, name := range modes.Names() {
+		repl, _ := fault.Levels(fault.Mode(name, "sync"))
+		require.Equal(t, name, repl, "give the mode its own letter in Mode")
+		require.Contains(t, fault.PopKills, name)
+	}
+	for _, row := range fault.Matrix {
+		require.Len(t, row.Promises, 2*len(modes.Names()), row.ID)
 	}
 }

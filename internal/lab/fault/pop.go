@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/replication/modes"
 	"rmq/results"
 )
 
@@ -31,6 +32,15 @@ type PopRun struct {
 	Unanswered int `json:"unanswered"`
 
 	Waits []float64 `json:"waits_ms,omitempty"` // from each fault until the group went on
+}
+
+// PopKills has the [PopRun.Fault] of a killed leader in each replication mode.
+var PopKills = map[string]string{
+	modes.None:         "kill -9 of one broker, restart",
+	modes.Async:        "kill -9 of an ASYNC_MASTER with a slave, restart",
+	modes.Sync:         "kill -9 of a SYNC_MASTER, promotion of its slave",
+	modes.Raft:         "kill -9 of the leader of a raft group",
+	modes.SyncFailover: "kill -9 of a master with automatic failover",
 }
 
 const popFile = "pop.json"

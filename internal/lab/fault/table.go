@@ -8,8 +8,14 @@ import (
 )
 
 // Modes are the columns: how a log is replicated (n not, a asynchronously, s by synchronous dual write,
-// r by raft, three nodes) and when it is flushed (A asynchronously, S before the ack).
-var Modes = []string{"nA", "nS", "aA", "aS", "sA", "sS", "rA", "rS"}
+// r by raft, f by dual write with failover) and when it is flushed (A asynchronously, S before the ack).
+// Each mode of the registry has two.
+var Modes = func() (all []string) {
+	for _, repl := range modes.Names() {
+		all = append(all, Mode(repl, "async"), Mode(repl, "sync"))
+	}
+	return all
+}()
 
 // Promise is the guarantee of a cell for acknowledged messages.
 type Promise string
@@ -26,9 +32,9 @@ const (
 
 // Spec is one row.
 type Spec struct {
-	ID, Fault string     // ID names the row, such as F01
-	Promises  [8]Promise // by the order of Modes
-	Also      string     // what else its function in test/drills asserts
+	ID, Fault string    // ID names the row, such as F01
+	Promises  []Promise // by the order of Modes
+	Also      string    // what else its function in test/drills asserts
 	Play      Play
 }
 
@@ -56,8 +62,11 @@ func Event(name string) *Spec {
 	return nil
 }
 
-// Mode is the column of a replication (none, async, sync, raft) and a flush (async, sync).
+// Mode is the column of a replication mode and a flush (async, sync).
 func Mode(repl, flush string) string {
+	if repl == modes.SyncFailover {
+		repl = "failover"
+	}
 	return repl[:1] + strings.ToUpper(flush[:1])
 }
 
@@ -75,19 +84,19 @@ func Levels(mode string) (repl, flush string) {
 
 // Promise returns the guarantee of the row in a mode.
 func (s *Spec) Promise(mode string) Promise {
-	if i := slices.Index(Modes, mode); i >= 0 {
+	if i := slices.Index(Modes, mode); i >= 0 && i < len(s.Promises) {
 		return s.Promises[i]
 	}
 	return NoCell
 }
 
-func same(p Promise) [8]Promise {
-	return [8]Promise{p, p, p, p, p, p, p, p}
+func same(p Promise) []Promise {
+	return slices.Repeat([]Promise{p}, len(Modes))
 }
 
 // replicated is for faults that need a second node.
-func replicated(p Promise) [8]Promise {
-	return [8]Promise{NoCell, NoCell, p, p, p, p, p, p}
+func replicated(p Promise) []Promise {
+	return append([]Promise{NoCell, NoCell}, same(p)[2:]...)
 }
 
 // Matrix are the rows.
@@ -109,8 +118,9 @@ var Matrix = []Spec{
 	{
 		ID:       "F03",
 		Fault:    "kill -9 of the master or leader, which stays down",
-		Promises: [8]Promise{Unavailable, Unavailable, LossL, LossL, NoLoss, NoLoss, NoLoss, NoLoss},
-		Also:     "a, s: a promotion that reports no loss has none; r: sends resume within 10 s",
+		Promises: []Promise{Unavailable, Unavailable, LossL, LossL, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss},
+		Also:     "a, s: a promotion that reports no loss has none; r, f: sends resume within 10 s",
+		Play:     Play{Short: "fS"},
 	},
 	{
 		ID:       "F04",
@@ -122,20 +132,20 @@ var Matrix = []Spec{
 		ID:       "F05",
 		Fault:    "the master or leader is stopped by SIGSTOP and resumes later",
 		Promises: same(NoLoss),
-		Also:     "r: sends resume within 15 s, while the leader is frozen",
+		Also:     "r, f: sends resume within 15 s, while the leader is frozen",
 		Play:     Play{Scale: "frozen for 1.5 to 4 s", Events: []string{"freeze"}},
 	},
 	{
 		ID:       "F06",
 		Fault:    "a slave or follower is stopped by SIGSTOP",
 		Promises: replicated(NoLoss),
-		Also:     "a, r: sends are acknowledged meanwhile",
+		Also:     "a, r, f: sends are acknowledged meanwhile",
 		Play:     Play{Scale: "frozen for 1.5 to 4 s"},
 	},
 	{
 		ID:       "F10",
 		Fault:    "power cut at the master or leader, restart",
-		Promises: [8]Promise{LossW, NoLoss, LossW, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss},
+		Promises: []Promise{LossW, NoLoss, LossW, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss},
 		Also:     "the guarantee also holds if the node restarts alone before the others return",
 		Play:     Play{Drive: true, Short: "nS"},
 	},
@@ -149,21 +159,21 @@ var Matrix = []Spec{
 	{
 		ID:       "F12",
 		Fault:    "power cut at all together",
-		Promises: [8]Promise{LossW, NoLoss, LossW, NoLoss, LossW, NoLoss, LossW, NoLoss},
+		Promises: []Promise{LossW, NoLoss, LossW, NoLoss, LossW, NoLoss, LossW, NoLoss, LossW, NoLoss},
 		Also:     "the loss is a tail that was not flushed",
 		Play:     Play{Drive: true, Short: "sS"},
 	},
 	{
 		ID:       "F13",
 		Fault:    "power cut at a follower, then kill -9 of the leader before it has caught up",
-		Promises: [8]Promise{NoCell, NoCell, LossL, LossL, NoLoss, NoLoss, Unavailable, NoLoss},
+		Promises: []Promise{NoCell, NoCell, LossL, LossL, NoLoss, NoLoss, Unavailable, NoLoss, Unavailable, Unavailable},
 		Also:     "sA: the promotion requires --accept-loss",
 		Play:     Play{Faults: true},
 	},
 	{
 		ID:       "F15",
 		Fault:    "power cut at one node, and at another soon after it came back",
-		Promises: [8]Promise{NoCell, NoCell, LossW, NoLoss, LossW, NoLoss, LossW, NoLoss},
+		Promises: []Promise{NoCell, NoCell, LossW, NoLoss, LossW, NoLoss, LossW, NoLoss, LossW, NoLoss},
 		Play:     Play{Drive: true, Short: "rS"},
 	},
 	{
@@ -176,7 +186,7 @@ var Matrix = []Spec{
 	{
 		ID:       "F22",
 		Fault:    "one sync fails with EIO",
-		Promises: [8]Promise{LossW, NoLoss, LossW, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss},
+		Promises: []Promise{LossW, NoLoss, LossW, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss},
 		Also:     "exit code 5",
 		Play:     Play{Faults: true, Short: "nS sA rS"},
 	},
@@ -190,47 +200,47 @@ var Matrix = []Spec{
 	{
 		ID:       "F26",
 		Fault:    "a bit flipped or a page zeroed in stored records",
-		Promises: [8]Promise{Refused, Refused, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss},
+		Promises: []Promise{Refused, Refused, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss},
 		Also:     "repaired from a replica; n: only the corrupt records are lost, and named",
 	},
 	{
 		ID:       "F28",
 		Fault:    "a segment is missing or short",
-		Promises: [8]Promise{Refused, Refused, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss},
+		Promises: []Promise{Refused, Refused, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss},
 		Also:     "repaired from a replica; n: the start fails and names the repair command",
 	},
 	{
 		ID:       "F29",
 		Fault:    "the disk is wiped, the node joins again empty",
-		Promises: [8]Promise{NoCell, NoCell, LossL, LossL, NoLoss, NoLoss, NoLoss, NoLoss},
+		Promises: []Promise{NoCell, NoCell, LossL, LossL, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss, NoLoss},
 		Also:     "the empty node catches up under load",
 	},
 	{
 		ID:       "F30",
 		Fault:    "an old copy of the directory joins",
-		Promises: [8]Promise{NoCell, NoCell, Refused, Refused, Refused, Refused, NoLoss, NoLoss},
+		Promises: []Promise{NoCell, NoCell, Refused, Refused, Refused, Refused, NoLoss, NoLoss, Refused, Refused},
 		Also:     "the node catches up, or does not start",
 	},
 	{
 		ID:       "F40",
 		Fault:    "the link between master and slave is cut",
-		Promises: [8]Promise{NoCell, NoCell, NoLoss, NoLoss, NoLoss, NoLoss, NoCell, NoCell},
-		Also:     "a: sends are acknowledged meanwhile; s: they resume within 20 s of the end of the cut",
+		Promises: []Promise{NoCell, NoCell, NoLoss, NoLoss, NoLoss, NoLoss, NoCell, NoCell, NoLoss, NoLoss},
+		Also:     "a, f: sends are acknowledged meanwhile; s: they resume within 20 s of the end of the cut",
 		Play:     Play{Links: true, Scale: "cut for 2 to 4 s"},
 	},
 	{
 		ID:       "F41",
 		Fault:    "the leader is isolated",
-		Promises: [8]Promise{NoCell, NoCell, NoCell, NoCell, NoCell, NoCell, NoLoss, NoLoss},
+		Promises: []Promise{NoCell, NoCell, NoCell, NoCell, NoCell, NoCell, NoLoss, NoLoss, NoLoss, NoLoss},
 		Also:     "sends resume within 15 s, while the leader is isolated; it catches up afterwards",
 		Play:     Play{Links: true, Scale: "isolated for 3 s", Events: []string{"partition"}},
 	},
 	{
 		ID:       "F42",
 		Fault:    "bridge and one-way cuts",
-		Promises: [8]Promise{NoCell, NoCell, NoCell, NoCell, NoCell, NoCell, NoLoss, NoLoss},
+		Promises: []Promise{NoCell, NoCell, NoCell, NoCell, NoCell, NoCell, NoLoss, NoLoss, NoLoss, NoLoss},
 		Also:     "sends resume within 20 s, during each cut and after it",
-		Play:     Play{Links: true, Scale: "each of five cuts lasts until 1 s after sends resume", Events: []string{"mtu"}},
+		Play:     Play{Links: true, Scale: "each cut lasts until 1 s after sends resume", Events: []string{"mtu"}},
 	},
 	{
 		ID:       "F43",

@@ -26,7 +26,7 @@ const (
 
 // cell is one experiment.
 type cell struct {
-	victim string // a role; or pair or group, which are all nodes
+	victim string // a role; or pair, partners or group, which are all nodes
 	state  string
 	file   string // its kind, see kinds; anyFile draws file and damage for each node
 	damage string // a fault.Damage, in the log perhaps with a place: flip-body. With -same it hits all copies alike
@@ -56,7 +56,9 @@ func parseCell(name string) cell {
 
 func (c cell) inLog() bool { return slices.Contains(segments, c.file) }
 
-func (c cell) allNodes() bool { return c.victim == "pair" || c.victim == "group" }
+func (c cell) allNodes() bool {
+	return c.victim == "pair" || c.victim == "group" || c.victim == "partners"
+}
 
 // cells lists the cells of the lane's topology. The kinds of files are those that its stores have.
 func (l *lane) cells() (all []cell) {
@@ -108,7 +110,7 @@ func (l *lane) damagesOf(file string) (all []string) {
 		return all
 	}
 	all = append(all, "flip-size", "flip-header", "flip-body", "flip-properties", "flip-metadata")
-	if l.top.repl == "raft" {
+	if l.Spec.Mode().Format() != "" {
 		all = append(all, "flip-frame")
 	}
 	if file == lastSegment {

@@ -17,6 +17,7 @@ import (
 
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/fault"
+	"rmq/internal/lab/ledger"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -90,12 +91,12 @@ func (x *run) findDoomed(files store, blows []*blow) {
 		}
 		if e := x.book.find(&message.Record{Body: r.body}); e != nil && bytes.Equal(r.body, e.body()) {
 			// A check has renewed the half message, and gives its producer the new place.
-			if e.open && x.doomed[e.id] != nil {
+			if e.Transaction == ledger.Open && x.doomed[e.ID] != nil {
 				e.pos, e.offset = r.pos, r.offset
 			}
-			delete(x.doomed, e.id)
+			delete(x.doomed, e.ID)
 			if r.doomed {
-				x.doomed[e.id] = r
+				x.doomed[e.ID] = r
 			}
 		}
 	}
@@ -122,6 +123,11 @@ func (x *run) excuse(table int32, format string, args ...any) {
 	x.excused = append(x.excused, &x.log[i])
 }
 
+func copyOf(r *message.Record) ledger.Copy {
+	place := ledger.Place{Queue: string(r.Topic), Offset: r.QueueOffset, Pos: r.PhysicalOffset}
+	return ledger.Copy{Place: place, Stored: time.UnixMilli(r.StoreTimestamp)}
+}
+
 // parse returns the messages of an answer. Each must be one of the book, unchanged.
 func (x *run) parse(topic string, b []byte) (all []message.Record) {
 	for len(b) > 0 {
@@ -129,12 +135,10 @@ func (x *run) parse(topic string, b []byte) (all []message.Record) {
 		must(message.ParseRecord(b, &r))
 		e := x.book.find(&r)
 		if e == nil || e.topic != topic || !bytes.Equal(r.Body, e.body()) || string(r.Properties.Get("TAGS")) != e.tag ||
-			string(r.Properties.Get("KEYS")) != "k"+e.id || r.QueueID != 0 || r.Flag != 0 {
+			string(r.Properties.Get("KEYS")) != "k"+e.ID || r.QueueID != 0 || r.Flag != 0 {
 			failf("wrong bytes in %s at offset %d: %.20q with %q", topic, r.QueueOffset, r.Body, r.Properties)
 		}
-		if topic == plainTopic && !e.unsure && (r.QueueOffset != e.offset || r.PhysicalOffset != e.pos) {
-			failf("%s has moved from offset %d at %d to %d at %d", e.id, e.offset, e.pos, r.QueueOffset, r.PhysicalOffset)
-		}
+		must(e.Audit(copyOf(&r)).Err())
 		all = append(all, r)
 		b = b[r.Size:]
 	}
@@ -161,7 +165,7 @@ func (x *run) readEverything() {
 
 	x.send(popTopic, 0)
 	x.send(liteTopic, 0, message.PropLiteTopic, sessions[0])
-	x.send(laterTopic, 0, "TIMER_DELAY_MS", "1")
+	x.sendTimed(time.Millisecond)
 	x.send(plainTopic, 0)
 	x.readPlain("*")
 	x.readPopped(popTopic)
@@ -175,22 +179,22 @@ func (x *run) readEverything() {
 }
 
 // absent returns an error if a wanted message is not in got, unless it has no sound copy and a node has named its loss.
-func (x *run) absent(got map[string]int, wanted func(*entry) bool) error {
+func (x *run) absent(got ledger.Found, wanted func(*entry) bool) error {
 	reported := sync.OnceValue(x.losses)
 	for i := range x.book.entries {
 		switch e := &x.book.entries[i]; {
-		case !wanted(e) || e.unsure || got[e.id] > 0:
-		case x.doomed[e.id] == nil:
-			return fmt.Errorf("%s, which was stored at %d, has a sound copy and is not served", e.id, e.pos)
-		case !reported().name(x.doomed[e.id]):
-			return fmt.Errorf("silent loss of %s at %d; reported are %v", e.id, x.doomed[e.id].pos, reported())
+		case !wanted(e) || len(e.Audit(got[e.ID]...).Of(ledger.Missing)) == 0:
+		case x.doomed[e.ID] == nil:
+			return fmt.Errorf("%s, which was stored at %d, has a sound copy and is not served", e.ID, e.pos)
+		case !reported().name(x.doomed[e.ID]):
+			return fmt.Errorf("silent loss of %s at %d; reported are %v", e.ID, x.doomed[e.ID].pos, reported())
 		}
 	}
 	return nil
 }
 
-// pull reads a topic from offset to its end, as a consumer does, and counts its messages in got.
-func (x *run) pull(topic, tag string, offset int64, got map[string]int) int64 {
+// pull reads a topic from offset to its end, as a consumer does, and adds its messages to got.
+func (x *run) pull(topic, tag string, offset int64, got ledger.Found) int64 {
 	x.until("the end of "+topic, func() error {
 		for {
 			resp, err := x.call(x.lead, protocol.RequestPullMessage, nil, "consumerGroup", pullGroup, "topic", topic,
@@ -199,7 +203,7 @@ func (x *run) pull(topic, tag string, offset int64, got map[string]int) int64 {
 			switch protocol.ResponseCode(resp.Code) {
 			case protocol.ResponseSuccess:
 				for _, r := range x.parse(topic, resp.Body) {
-					got[x.book.find(&r).id]++
+					got.Add(x.book.find(&r).ID, copyOf(&r))
 				}
 			case protocol.ResponsePullRetryImmediately, protocol.ResponsePullOffsetMoved:
 			case protocol.ResponsePullNotFound:
@@ -223,7 +227,7 @@ func (x *run) pull(topic, tag string, offset int64, got map[string]int) int64 {
 
 func (x *run) readPlain(tag string) {
 	wanted := func(e *entry) bool { return e.topic == plainTopic && (tag == "*" || tag == e.tag) }
-	got := map[string]int{}
+	got := ledger.Found{}
 	// A leader shows its newest messages only once the others have confirmed them.
 	var offset int64
 	x.until("plain messages with tag "+tag, func() error {
@@ -231,8 +235,10 @@ func (x *run) readPlain(tag string) {
 		return x.absent(got, wanted)
 	})
 	for i := range x.book.entries {
-		if e := &x.book.entries[i]; got[e.id] > 1 || got[e.id] == 1 && !wanted(e) {
-			failf("%s with tag %s comes %d times for tag %s", e.id, e.tag, got[e.id], tag)
+		e := &x.book.entries[i]
+		must(e.Audit(got[e.ID]...).Of(ledger.Doubled).Err())
+		if len(got[e.ID]) > 0 && !wanted(e) {
+			failf("%s with tag %s comes for tag %s", e.ID, e.tag, tag)
 		}
 	}
 }
@@ -241,17 +247,17 @@ func (x *run) readPlain(tag string) {
 func (x *run) readKeys() {
 	for range 12 {
 		e := pick(x, x.book.entries)
-		if e.topic != plainTopic || e.unsure || x.doomed[e.id] != nil {
+		if e.topic != plainTopic || e.Response != ledger.Acknowledged || x.doomed[e.ID] != nil {
 			continue
 		}
-		x.until("the key of "+e.id, func() error {
-			resp, err := x.call(x.lead, protocol.RequestQueryMessage, nil, "topic", plainTopic, "key", "k"+e.id,
+		x.until("the key of "+e.ID, func() error {
+			resp, err := x.call(x.lead, protocol.RequestQueryMessage, nil, "topic", plainTopic, "key", "k"+e.ID,
 				"maxNum", 32, "beginTimestamp", 0, "endTimestamp", time.Now().Add(time.Hour).UnixMilli())
 			if err != nil {
 				return errors.Join(err, x.findLeader(nil)) // only the leader responds, and a busy machine has elections
 			}
-			if got := x.parse(plainTopic, resp.Body); len(got) != 1 || x.book.find(&got[0]).id != e.id {
-				failf("the key of %s finds %d messages, or another", e.id, len(got))
+			if got := x.parse(plainTopic, resp.Body); len(got) != 1 || x.book.find(&got[0]).ID != e.ID {
+				failf("the key of %s finds %d messages, or another", e.ID, len(got))
 			}
 			return nil
 		})
@@ -270,11 +276,13 @@ func (x *run) readPopped(topic string) {
 				return err
 			}
 			if len(got) == 0 {
-				return x.absent(nil, func(e *entry) bool { return e.topic == topic && !e.taken })
+				return x.absent(nil, func(e *entry) bool { return e.topic == topic && !e.taken.Finished })
 			}
 			for i := range got {
-				if e := x.book.find(&got[i]); e.taken {
-					x.excuse(popTable, "%s of %s comes again, but is acknowledged or invisible", e.id, topic)
+				e := x.book.find(&got[i])
+				d := ledger.Delivery{Taken: time.Now(), Arrived: time.Now()}
+				if kind := d.Breaks(&e.taken); kind != "" {
+					x.excuse(popTable, "%s of %s is %s", e.ID, topic, kind)
 				}
 				x.ack(&got[i], popTime)
 			}
@@ -285,22 +293,20 @@ func (x *run) readPopped(topic string) {
 // readLater commits the open transactions, and waits for them and for timed and delayed messages.
 func (x *run) readLater() {
 	for i := range x.book.entries {
-		if e := &x.book.entries[i]; e.open && x.doomed[e.id] == nil {
+		if e := &x.book.entries[i]; e.Transaction == ledger.Open && x.doomed[e.ID] == nil {
 			x.endTransaction(e, message.FlagCommit)
 		}
 	}
-	got := map[string]int{}
+	got := ledger.Found{}
 	var offset int64
 	x.until("timed messages and transactions", func() error {
 		offset = x.pull(laterTopic, "*", offset, got)
-		return x.absent(got, func(e *entry) bool { return e.topic == laterTopic && !e.never && !e.open })
+		return x.absent(got, func(e *entry) bool { return e.topic == laterTopic })
 	})
 	for i := range x.book.entries {
-		switch e := &x.book.entries[i]; {
-		case got[e.id] > 0 && (e.never || e.open):
-			failf("%s comes, but is not committed or not due", e.id)
-		case got[e.id] > 1 && !e.delayed:
-			x.excuse(timerTable, "%s of %s comes %d times", e.id, laterTopic, got[e.id])
+		e := &x.book.entries[i]
+		if err := e.Audit(got[e.ID]...).Of(ledger.Doubled).Err(); err != nil {
+			x.excuse(timerTable, "%s: %v", laterTopic, err)
 		}
 	}
 }

@@ -68,12 +68,12 @@ type run struct {
 }
 
 // newLane starts a name server, and writes the images.
-func newLane(t *testing.T, top topology, flush string) (*lane, error) {
+func newLane(t *testing.T, top topology, repl, flush string) (*lane, error) {
 	l := &lane{ctx: t.Context(), top: top, dir: t.TempDir(), images: map[string]*image{}}
 	var err error
 	l.Cluster, err = cluster.New(l.ctx, programs, l.dir, cluster.Spec{
 		Flush:        flush,
-		Repl:         top.repl,
+		Repl:         repl,
 		SegmentBytes: segmentBytes,
 		Conf: []string{
 			"maxMessageSize=16384", "mappedFileSizeConsumeQueue=6000", "maxHashSlotNum=500", "maxIndexNum=4000",
@@ -169,7 +169,7 @@ func (x *run) writeImages() {
 
 	x.startAll(x.Nodes...)
 	x.changeMetadata()
-	if x.top.repl == "raft" {
+	if x.Spec.Mode().FailsOver() {
 		x.giveLead(x.other(x.lead))
 	}
 	x.round()
@@ -199,7 +199,7 @@ func (x *run) steps() fault.Outcome {
 		stores = x.readStores()
 	}
 	x.victim = x.lead
-	if role := x.cell.victim; role == "slave" || role == "follower" || x.allNodes() && x.rng.IntN(2) == 0 {
+	if role := x.cell.victim; role == "slave" || role == "standby" || role == "follower" || x.allNodes() && x.rng.IntN(2) == 0 {
 		x.victim = x.other(x.lead)
 	}
 
@@ -373,6 +373,10 @@ func (x *run) findLeader(want *cluster.Node) error {
 	for _, n := range x.Nodes {
 		ctx, cancel := context.WithTimeout(x.ctx, 2*time.Second)
 		s, _, ok := x.Status(ctx, n)
+		if x.Spec.Mode().TakesOver {
+			f, err := x.Failover(ctx, n)
+			ok = ok && err == nil && f.Partner != ""
+		}
 		cancel()
 		inSync := 1
 		for _, p := range s.Peers {
@@ -396,8 +400,12 @@ func (x *run) giveLead(n *cluster.Node) {
 			return err
 		}
 		x.note("the lead goes from %s to %s", x.lead.ID, n.ID)
-		if x.top.repl == "raft" {
-			_, err := x.call(x.lead, protocol.RequestTransferLeader, nil, "peer", n.ID)
+		if x.Spec.Mode().FailsOver() {
+			peer := n.ID
+			if x.Spec.Mode().TakesOver {
+				peer = "" // its partner
+			}
+			_, err := x.call(x.lead, protocol.RequestTransferLeader, nil, "peer", peer)
 			return errors.Join(err, x.findLeader(n))
 		}
 		must(x.lead.Stop(patience))
@@ -477,7 +485,7 @@ func (x *run) ask(code protocol.RequestCode, body []byte, fields ...any) (resp *
 
 // followLead notices an election, which a busy machine can cause.
 func (x *run) followLead() {
-	if x.top.repl == "raft" {
+	if x.Spec.Mode().FailsOver() {
 		_ = x.findLeader(nil) // the caller tries again
 	}
 }

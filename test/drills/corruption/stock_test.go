@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"rmq/internal/lab/ledger"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -35,18 +36,15 @@ var (
 
 // entry is a message that was sent.
 type entry struct {
-	id, topic, tag string
-	pos, offset    int64 // of its first record
-	unsure         bool  // it was not acknowledged, and may be there or not
-	delayed        bool  // by a level: it may come twice after a kill
-	open           bool  // a transaction that has no outcome yet
-	never          bool  // it is rolled back, or not due for an hour
-	taken          bool  // its group has acknowledged it, or holds it for an hour
+	ledger.Message
+	topic, tag  string
+	pos, offset int64           // of its first record
+	taken       ledger.Delivery // finished if its group has acknowledged it, or holds it for an hour
 }
 
 func (e *entry) body() []byte {
-	n, _ := strconv.Atoi(e.id[1:])
-	return []byte(strings.Repeat(e.id+" ", 10+n*7%70))
+	n, _ := strconv.Atoi(e.ID[1:])
+	return []byte(strings.Repeat(e.ID+" ", 10+n*7%70))
 }
 
 // book is what the broker has promised.
@@ -98,15 +96,23 @@ func (x *run) createMetadata() {
 		pullGroup, plainTopic))
 
 	x.until("the first pop", func() error {
+		until := time.Now().Add(time.Hour)
 		got, _, err := x.pop(popTopic, 1, time.Hour)
 		if len(got) == 0 {
 			x.send(popTopic, 0)
 			return errors.Join(err, errNothing)
 		}
-		x.book.find(&got[0]).taken = true
+		x.book.find(&got[0]).taken = ledger.Delivery{Finished: true, Hidden: until}
 		return nil
 	})
-	x.send(laterTopic, 0, "TIMER_DELAY_SEC", "36000").never = true
+	x.sendTimed(10 * time.Hour).Excuse = "not due"
+}
+
+func (x *run) sendTimed(wait time.Duration) *entry {
+	due := time.Now().Add(wait)
+	e := x.send(laterTopic, 0, "TIMER_DELAY_MS", fmt.Sprint(wait.Milliseconds()))
+	e.Due = due
+	return e
 }
 
 // changeMetadata makes the earlier versions of the tables wrong in both directions.
@@ -173,13 +179,13 @@ func (x *run) storeEachKind(wait time.Duration) {
 
 	for _, outcome := range []message.SysFlag{message.FlagCommit, message.FlagRollback, 0} {
 		e := x.send(laterTopic, message.FlagPrepared, "TRAN_MSG", "true", "PGROUP", "PG")
-		e.open = true
+		e.Transaction = ledger.Open
 		if outcome != 0 {
 			x.endTransaction(e, outcome)
 		}
 	}
-	x.send(laterTopic, 0, "DELAY", "1").delayed = true
-	x.send(laterTopic, 0, "TIMER_DELAY_MS", fmt.Sprint(wait.Milliseconds()))
+	x.send(laterTopic, 0, "DELAY", "1").Repeats = ledger.Unlimited // a kill may repeat a delay level
+	x.sendTimed(wait)
 	x.send(plainTopic, 0)
 }
 
@@ -187,17 +193,17 @@ func (x *run) storeEachKind(wait time.Duration) {
 func (x *run) send(topic string, flag message.SysFlag, props ...string) (e *entry) {
 	x.until("a send to "+topic, func() error {
 		n := len(x.book.entries)
-		x.book.entries = append(x.book.entries, entry{id: fmt.Sprintf("m%06d", n), topic: topic, tag: tags[n%len(tags)]})
+		x.book.entries = append(x.book.entries, entry{topic: topic, tag: tags[n%len(tags)]})
 		e = &x.book.entries[n]
+		e.ID = fmt.Sprintf("m%06d", n)
 		var p message.Properties
-		for pair := range slices.Chunk(append(props, "TAGS", e.tag, "KEYS", "k"+e.id, "UNIQ_KEY", e.id), 2) {
+		for pair := range slices.Chunk(append(props, "TAGS", e.tag, "KEYS", "k"+e.ID, "UNIQ_KEY", e.ID), 2) {
 			p = message.AppendProperty(p, pair[0], pair[1])
 		}
 
 		resp, err := x.call(x.lead, protocol.RequestSendMessageV2, e.body(), "a", "PG", "b", topic, "c", "TBW102",
 			"d", 1, "e", 0, "f", int(flag), "g", time.Now().UnixMilli(), "h", 0, "i", string(p), "j", 0)
 		if err != nil {
-			e.unsure = true
 			x.followLead()
 			return err
 		}
@@ -206,6 +212,10 @@ func (x *run) send(topic string, flag message.SysFlag, props ...string) (e *entr
 		e.pos = id.Pos
 		e.offset, err = strconv.ParseInt(resp.GetString("queueOffset"), 10, 64)
 		must(err)
+		e.Response = ledger.Acknowledged
+		if topic == plainTopic {
+			e.Place = ledger.Place{Queue: topic, Offset: e.offset, Pos: e.pos}
+		}
 		return nil
 	})
 	return e
@@ -213,9 +223,11 @@ func (x *run) send(topic string, flag message.SysFlag, props ...string) (e *entr
 
 func (x *run) endTransaction(e *entry, outcome message.SysFlag) {
 	x.ask(protocol.RequestEndTransaction, nil, "producerGroup", "PG", "tranStateTableOffset", e.offset,
-		"commitLogOffset", e.pos, "commitOrRollback", int(outcome), "msgId", e.id)
-	e.open = false
-	e.never = outcome == message.FlagRollback
+		"commitLogOffset", e.pos, "commitOrRollback", int(outcome), "msgId", e.ID)
+	e.Transaction = ledger.Committed
+	if outcome == message.FlagRollback {
+		e.Transaction = ledger.RolledBack
+	}
 }
 
 func (x *run) subscribe() {
@@ -257,5 +269,5 @@ func (x *run) ack(r *message.Record, popTime string) {
 	}
 	x.ask(protocol.RequestAckMessage, nil, append(fields, "topic", e.topic, "queueId", 0, "offset", r.QueueOffset,
 		"extraInfo", fmt.Sprintf("%d %s 1000 0 0 broker-a 0 %[1]d", r.QueueOffset, popTime))...)
-	e.taken = true
+	e.taken = ledger.Delivery{Finished: true, Acked: time.Now()}
 }

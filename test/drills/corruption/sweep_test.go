@@ -22,19 +22,31 @@ import (
 	"rmq/bench/probe"
 	"rmq/internal/lab/fault"
 	"rmq/internal/lab/labtest"
+	"rmq/replication/modes"
 )
 
 // topology is a way to keep the log, with the victims that it has.
 type topology struct {
-	repl    string
+	modes   []string // its lanes take them in turn
 	victims []string
 	lanes   int // runs mostly wait; all lanes together must fit the ports of one process
+	short   int // lanes of the short form
 }
 
 var topologies = []topology{
-	{"none", []string{"single"}, 3},
-	{"sync", []string{"master", "slave", "pair"}, 6},
-	{"raft", []string{"leader", "follower", "group"}, 9},
+	{[]string{modes.None}, []string{"single"}, 3, 2},
+	{[]string{modes.Sync, modes.Sync, modes.Async}, []string{"master", "slave", "pair"}, 6, 3},
+	{[]string{modes.Raft}, []string{"leader", "follower", "group"}, 7, 4},
+	{[]string{modes.SyncFailover}, []string{"active", "standby", "partners"}, 4, 0},
+}
+
+// Proves that the sweep has lanes for each mode of the registry.
+func TestEveryMode(t *testing.T) {
+	var have []string
+	for _, top := range topologies {
+		have = append(have, top.modes[:min(len(top.modes), top.lanes)]...)
+	}
+	require.Subset(t, have, modes.Names())
 }
 
 // shortCells is the number of cells that each lane runs in the short form.
@@ -76,13 +88,10 @@ func TestCorruption(t *testing.T) {
 		for i := range s.lanes(top) {
 			all.Go(func() {
 				// Lanes differ in the flush mode, and those of a pair in the replication mode too.
-				top := top
-				if top.repl == "sync" && i%3 == 2 {
-					top.repl = "async"
-				}
-				l, err := newLane(t, top, []string{"sync", "async"}[i%2])
+				repl := top.modes[i%len(top.modes)]
+				l, err := newLane(t, top, repl, []string{"sync", "async"}[i%2])
 				if err != nil {
-					t.Errorf("the stores of %s cannot be written: %v", top.repl, err)
+					t.Errorf("the stores of %s cannot be written: %v", repl, err)
 					return
 				}
 				once.Do(func() { cells = s.choose(top, l.cells()) })
@@ -131,7 +140,9 @@ func (s *sweep) lanes(top topology) int {
 	switch {
 	case !named(top) && slices.ContainsFunc(topologies, named):
 		return 0
-	case s.short || s.filter.String() != "":
+	case s.short:
+		return top.short
+	case s.filter.String() != "":
 		return top.lanes/3 + 1
 	}
 	return top.lanes
@@ -156,7 +167,7 @@ func (s *sweep) choose(top topology, all []cell) chan cell {
 		}
 	}
 	close(cells)
-	s.Logf("%s: %d cells to run", top.repl, len(cells))
+	s.Logf("%s: %d cells to run", top.victims, len(cells))
 	return cells
 }
 

@@ -1,8 +1,7 @@
 // Package failover tests a master and a slave with automatic failover, as real processes. The tests need the build tag
 // drills: the suites pair, pair-faults and pair-overload run them.
 //
-//	pair_test.go       the processes, and the load on both brokers
-//	history_test.go    what clients saw, and its audit
+//	pair_test.go       the processes, the load on both brokers, and its audit
 //	faults_test.go     the faults, in random order
 //	partition_test.go  topics, retries, pop acks and transactions at a master that is cut off
 //	switch_test.go     turning failover on and off, and a downgrade

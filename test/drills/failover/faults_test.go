@@ -13,6 +13,7 @@ import (
 	"rmq/internal/host"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/ledger"
 	"rmq/internal/vfs/powercut"
 	"rmq/remoting/protocol"
 	"rmq/test/virtual"
@@ -187,7 +188,7 @@ func TestRandomFaults(t *testing.T) {
 				p.episode(left[:n])
 				left = left[n:]
 			}
-			require.Empty(t, p.violations())
+			require.NoError(t, p.violations().Err())
 		})
 	}
 }
@@ -210,8 +211,8 @@ func TestAuditFindsTwoMasters(t *testing.T) {
 	heal()
 
 	violations := p.violations()
-	for _, kind := range []string{twoMasters, ackedLost, deliveredLost} {
-		require.Contains(t, violations, kind)
+	for _, kind := range []ledger.Kind{ledger.Forked, ledger.Missing, ledger.Withdrawn} {
+		require.NotEmpty(t, violations.Of(kind), kind)
 	}
 }
 
@@ -230,7 +231,7 @@ func TestAuditFindsPowerLoss(t *testing.T) {
 	for _, heal := range []func(){p.cutPower(p.Nodes[0]), p.cutPower(p.Nodes[1])} {
 		heal()
 	}
-	require.Contains(t, p.violations(), ackedLost)
+	require.NotEmpty(t, p.violations().Of(ledger.Missing))
 }
 
 // Proves that the node with the sound disk continues while the syncs of the other hang.
@@ -251,7 +252,7 @@ func TestStalledDisk(t *testing.T) {
 			t.Logf("sends resumed after %v", time.Since(began))
 			require.Less(t, time.Since(began), stall, "the other node has waited for the stalled disk")
 			require.NoError(t, n.SetDiskRules())
-			require.Empty(t, p.violations())
+			require.NoError(t, p.violations().Err())
 		})
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -20,6 +21,7 @@ import (
 	"rmq/bench/driver/wire"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/ledger"
 	"rmq/internal/run"
 	"rmq/message"
 	"rmq/remoting"
@@ -48,12 +50,22 @@ type pair struct {
 	t        *testing.T
 	client   *remoting.Client
 	rand     *rand.Rand
-	history  history
+	history  ledger.History
 	stopLoad func()
 
 	cuts        map[direction]int // by how many faults
 	witnessBack time.Time         // the end of the last fault of the witness or its links
 	lostSectors int
+
+	delivered atomic.Int64
+	mu        sync.Mutex
+	acks      []ack // in the order of their arrival
+}
+
+// ack is a response SEND_OK.
+type ack struct {
+	master string // from the message id, because a slave forwards
+	sent   time.Time
 }
 
 // faulty returns a pair whose links and disks can fail.
@@ -68,7 +80,6 @@ func faulty(flush string) cluster.Spec {
 	}
 }
 
-// setting returns the number in an environment variable, or otherwise.
 // start returns a pair that is in sync and has the topic.
 func start(t *testing.T, spec cluster.Spec) *pair {
 	t.Helper()
@@ -128,8 +139,19 @@ func (p *pair) awaitInSync() {
 func (p *pair) awaitAcks(addr string) {
 	p.t.Helper()
 	now := time.Now()
+	p.mu.Lock()
+	from := len(p.acks)
+	p.mu.Unlock()
 	labtest.Eventually(p.t, patience, "acknowledgements of "+cmp.Or(addr, "any master"), func() bool {
-		return p.history.ackedSince(now, addr) >= 20
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		n := 0
+		for _, a := range p.acks[from:] {
+			if a.sent.After(now) && (addr == "" || a.master == addr) {
+				n++
+			}
+		}
+		return n >= 20
 	})
 }
 
@@ -176,31 +198,38 @@ func (p *pair) startLoad() {
 
 func (p *pair) produce(ctx context.Context, n *cluster.Node, sender int) {
 	for i := 0; run.Sleep(ctx, rand.N(20*time.Millisecond), nil); i++ {
-		a := ack{sent: time.Now()}
-		a.body = fmt.Sprintf("%s/%d/%d", n.ID, sender, i)
-		resp, err := p.call(ctx, n, virtual.SendRequest(topic, 0, a.body, 0, padding))
+		m := ledger.Message{ID: fmt.Sprintf("%s/%d/%d", n.ID, sender, i), Sent: time.Now()}
+		resp, err := p.call(ctx, n, virtual.SendRequest(topic, 0, m.ID, 0, padding))
 		if err != nil {
+			p.history.Send(m)
 			continue
 		}
-		a.received = time.Now()
+		m.Responded = time.Now()
 		var r protocol.SendResponse
 		id, err := message.ParseID(resp.GetString("msgId"))
 		if err = cmp.Or(err, protocol.ParseSendResponse(resp, &r)); err != nil {
-			p.t.Errorf("the response to %s: %v", a.body, err)
+			p.t.Errorf("the response to %s: %v", m.ID, err)
 			return
 		}
-		a.offset = r.QueueOffset
-		a.master = id.Host.String()
-		p.history.addAck(a)
+		m.Response = ledger.Acknowledged
+		m.Place = place(r.QueueOffset)
+		p.history.Send(m)
+		p.mu.Lock()
+		p.acks = append(p.acks, ack{id.Host.String(), m.Sent})
+		p.mu.Unlock()
 	}
 }
+
+// place is in the only queue, so that the offsets of two masters collide.
+func place(offset int64) ledger.Place { return ledger.Place{Queue: topic, Offset: offset} }
 
 func (p *pair) consume(ctx context.Context, n *cluster.Node) {
 	next := int64(0)
 	for range run.Ticks(ctx, 10*time.Millisecond) {
-		_ = p.read(ctx, n, topic, next, func(s sighting) { // the node may be down
-			p.history.addDelivery(s)
-			next = s.offset + 1
+		_ = p.read(ctx, n, topic, next, func(offset int64, body string) { // the node may be down
+			p.history.Deliver(body, ledger.Delivery{Group: n.ID, Place: place(offset)})
+			p.delivered.Add(1)
+			next = offset + 1
 		})
 	}
 }
@@ -215,30 +244,30 @@ func (p *pair) read(ctx context.Context, n *cluster.Node, topic string, from int
 }
 
 // reader implements [wire.QueueReader]. The audit finds missing messages itself.
-type reader func(sighting)
+type reader func(offset int64, body string)
 
-func (r reader) Body(offset int64, body []byte) { r(sighting{offset, string(body)}) }
+func (r reader) Body(offset int64, body []byte) { r(offset, string(body)) }
 func (reader) Missing(int64, error)             {}
 
 // violations ends the load, and audits the queue of the master.
-func (p *pair) violations() map[string]string {
+func (p *pair) violations() ledger.Violations {
 	p.t.Helper()
 	p.awaitInSync()
 	p.awaitAcks("")
 	p.stopLoad()
-	queue := map[int64]string{}
+	found := ledger.Found{}
 	// Only a pull that finds nothing waits for the dispatcher, so read until one does.
 	for from, next := int64(-1), int64(0); from < next; {
 		from = next
-		require.NoError(p.t, p.read(p.t.Context(), p.master(), topic, from, func(s sighting) {
-			queue[s.offset] = s.body
-			next = s.offset + 1
+		require.NoError(p.t, p.read(p.t.Context(), p.master(), topic, from, func(offset int64, body string) {
+			found.Add(body, ledger.Copy{Place: place(offset)})
+			next = offset + 1
 		}))
 	}
-	require.NotEmpty(p.t, p.history.delivered)
+	require.Positive(p.t, p.delivered.Load())
 
-	violations, changes := p.history.audit(queue)
-	p.t.Logf("%d acknowledged, %d delivered, %d stored; %d changes of master; power cuts undid %d sectors; violations: %v",
-		len(p.history.acks), len(p.history.delivered), len(queue), changes, p.lostSectors, violations)
-	return violations
+	reigns := slices.CompactFunc(slices.Clone(p.acks), func(a, b ack) bool { return a.master == b.master })
+	p.t.Logf("%d acknowledged, %d delivered, %d stored; %d changes of master; power cuts undid %d sectors",
+		len(p.acks), p.delivered.Load(), len(found), len(reigns)-1, p.lostSectors)
+	return p.history.Audit(found)
 }

@@ -87,7 +87,7 @@ func (p *pair) seed(n *cluster.Node, name string, flag message.SysFlag, props ..
 
 func (p *pair) hasMessage(topic string) func(*cluster.Node) bool {
 	return func(n *cluster.Node) (found bool) {
-		return p.read(p.t.Context(), n, topic, 0, func(sighting) { found = true }) == nil && found
+		return p.read(p.t.Context(), n, topic, 0, func(int64, string) { found = true }) == nil && found
 	}
 }
 
@@ -151,7 +151,7 @@ func TestChangesDuringPartition(t *testing.T) {
 			heal = p.kill(next)
 			p.requireApplied(old, confirmed, rejected)
 			heal()
-			require.Empty(t, p.violations())
+			require.NoError(t, p.violations().Err())
 		})
 	}
 }

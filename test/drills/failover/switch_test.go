@@ -66,5 +66,5 @@ func TestOnOffDowngrade(t *testing.T) {
 		p.roll(cluster.Programs{Dir: "../../../bin/released/889325c"})
 		p.roll(programs)
 	}
-	require.Empty(t, p.violations())
+	require.NoError(t, p.violations().Err())
 }

@@ -204,6 +204,7 @@ func soaks(s *fault.Results) string {
 	for _, mode := range fault.Modes {
 		r := s.Of(fault.Soak, mode)
 		if r == nil {
+			t.Add(mode, "not run", "-", "-", "-", "-", "-", "-")
 			continue
 		}
 		x := &r.Sum
@@ -244,6 +245,11 @@ func pops(all []fault.PopRun) string {
 		}
 		t.Add(name, r.Strikes, fault.Thousands(r.Sent), r.Lost, r.Back, r.Early, r.Doubles, r.Unanswered)
 		from = append(from, r.Build)
+	}
+	for _, name := range slices.Sorted(maps.Values(fault.PopKills)) {
+		if !slices.ContainsFunc(all, func(r fault.PopRun) bool { return r.Fault == name }) {
+			t.Add(name, "not run", "-", "-", "-", "-", "-", "-")
+		}
 	}
 	return builds(from) + "\n\n" + t.String()
 }

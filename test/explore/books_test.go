@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"rmq/internal/lab/ledger"
 	"rmq/internal/run"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -22,6 +23,7 @@ const (
 	topic  = "T"
 	queues = 2
 	group  = "G"
+	stays  = "Stays" // the group of the consumer that stays
 )
 
 // promise is what a client was told of a message.
@@ -51,15 +53,14 @@ type entry struct {
 
 // books are all promises to clients.
 type books struct {
-	w *world
+	w       *world
+	history ledger.History // the audit adds the entries to it
 
 	mu      sync.Mutex // the load writes beside the events
 	entries []*entry
-	seen    map[string]int // bodies that the group has consumed
-	stays   map[string]int // bodies that the consumer which stays has got
-	waits   time.Time      // what is delayed has come by then
-	newest  int64          // epoch of the leaders that clients have met
-	split   bool           // clients went from a leader to an older one: a pair had two masters
+	waits   time.Time // what is delayed has come by then
+	newest  int64     // epoch of the leaders that clients have met
+	split   bool      // clients went from a leader to an older one: a pair had two masters
 	shocks  []shock
 	led     time.Time // when a leader with sound links was last met
 }
@@ -174,10 +175,10 @@ func (b *books) shock(at time.Time, reach time.Duration) {
 	b.shocks = append(b.shocks, shock{at, reach})
 }
 
-// again reports whether a message that came at a time, in milliseconds, may come a second time.
-func (b *books) again(e *entry, came int64) bool {
+// again reports whether a message that came at a time may come a second time.
+func (b *books) again(e *entry, came time.Time) bool {
 	return e.kind == "delayed" && slices.ContainsFunc(b.shocks, func(s shock) bool {
-		since := s.at.Sub(time.UnixMilli(came))
+		since := s.at.Sub(came)
 		return since >= 0 && since <= s.reach
 	})
 }
@@ -290,7 +291,7 @@ func (b *books) read(m *machine, topic string, queue int) (all []message.Record,
 // audit compares what can be read with what was promised.
 func (b *books) audit() error {
 	leader := b.w.leader()
-	found := map[string][]message.Record{}
+	found := ledger.Found{}
 	for queue := range queues {
 		all, err := b.read(leader, topic, queue)
 		if err != nil {
@@ -300,37 +301,53 @@ func (b *books) audit() error {
 			if r.QueueOffset != int64(i) {
 				return broken("hole", "queue %d has offset %d at place %d", queue, r.QueueOffset, i)
 			}
-			found[string(r.Body)] = append(found[string(r.Body)], r)
+			found.Add(string(r.Body), ledger.Copy{Stored: time.UnixMilli(r.StoreTimestamp)})
 		}
 	}
+	owed := ledger.Found{} // to the groups
 	for _, e := range b.entries {
-		copies := found[e.body]
-		switch {
-		case e.synced, e.body == "": // it is about a table
+		if e.synced || e.body == "" { // it is about a table
 			continue
-		case e.never && len(copies) > 0:
-			return broken("rolled back", "%s was rolled back and is there", e.body)
-		case e.never:
-			continue
-		case e.told == refused && len(copies) > 0:
-			return broken("refused", "%s was refused and is there", e.body)
-		case e.told >= alone && e.excused == "" && len(copies) == 0:
-			return broken("lost", "%s of position %d is not there", e.body, e.pos)
-		case len(copies) > 1 && !b.again(e, copies[0].StoreTimestamp):
-			return broken("doubled", "%s is there %d times, from %s on", e.body, len(copies), stamp(copies[1].StoreTimestamp))
-		case len(copies) > 0 && copies[0].StoreTimestamp < e.due.UnixMilli():
-			return broken("early", "%s is due at %v and came at %s", e.body, e.due, stamp(copies[0].StoreTimestamp))
 		}
-		for who, got := range map[string]map[string]int{"a group": b.seen, "a consumer that stays": b.stays, "a group that pops": b.w.pops.done} {
-			if len(copies) > 0 && e.excused == "" && !b.split && got[e.body] == 0 {
-				return broken("skipped", "%s is at offset %d of queue %d, and %s never got it", e.body, copies[0].QueueOffset, copies[0].QueueID, who)
-			}
+		b.history.Send(b.message(e, found[e.body]))
+		if e.excused == "" {
+			owed[e.body] = found[e.body]
 		}
+	}
+	v := b.history.Audit(found)
+	if !b.split {
+		for _, name := range []string{group, stays, popGroup} {
+			v = append(v, b.history.AuditGroup(name, owed)...)
+		}
+	}
+	if len(v) > 0 {
+		return broken(string(v[0].Kind), "%v", v.Err())
 	}
 	return b.auditTables(leader)
 }
 
-func stamp(millis int64) string { return time.UnixMilli(millis).UTC().Format("15:04:05.000") }
+// message returns the guarantees of an entry, after the faults of the story.
+func (b *books) message(e *entry, copies []ledger.Copy) ledger.Message {
+	m := ledger.Message{ID: e.body, Due: e.due, Excuse: e.excused}
+	switch e.told {
+	case refused:
+		m.Response = ledger.Rejected
+	case alone, stored:
+		m.Response = ledger.Acknowledged
+	}
+	if e.never {
+		m.Transaction = ledger.RolledBack
+	}
+	if len(copies) > 0 && b.again(e, copies[0].Stored) {
+		m.Repeats = ledger.Unlimited
+	}
+	return m
+}
+
+// finish notes that a group is done with a message.
+func (b *books) finish(group, body string) {
+	b.history.Deliver(body, ledger.Delivery{Group: group, Finished: true})
+}
 
 // auditTables looks for what operators were told to be there.
 func (b *books) auditTables(leader *machine) error {
@@ -371,7 +388,7 @@ func (b *books) consume(m *machine) (n int, err error) {
 				break
 			}
 			for _, r := range all {
-				b.seen[string(r.Body)]++
+				b.finish(group, string(r.Body))
 			}
 			n += len(all)
 			from = next
@@ -386,7 +403,6 @@ func (b *books) consume(m *machine) (n int, err error) {
 
 // follow consumes as a member of a group does that stays: it goes on from its own offsets, and commits them now and then.
 func (b *books) follow(ctx context.Context) {
-	const member = "Stays"
 	next := [queues]int64{}
 	var committed time.Time
 	for now := range run.Ticks(ctx, 100*time.Millisecond) {
@@ -396,7 +412,7 @@ func (b *books) follow(ctx context.Context) {
 		}
 		b.note(leader)
 		for queue := range queues {
-			all, to, err := b.w.clients.Pull(leader, member, topic, queue, next[queue])
+			all, to, err := b.w.clients.Pull(leader, stays, topic, queue, next[queue])
 			if err != nil {
 				continue
 			}
@@ -405,7 +421,7 @@ func (b *books) follow(ctx context.Context) {
 			}
 			next[queue] = to
 			for _, r := range all {
-				b.stays[string(r.Body)]++
+				b.finish(stays, string(r.Body))
 			}
 		}
 		if now.Sub(committed) < 5*time.Second {
@@ -413,7 +429,7 @@ func (b *books) follow(ctx context.Context) {
 		}
 		committed = now
 		for queue := range queues {
-			_, _ = b.w.clients.Call(leader, request(protocol.RequestUpdateConsumerOffset, "consumerGroup", member, "topic", topic, // it comes again
+			_, _ = b.w.clients.Call(leader, request(protocol.RequestUpdateConsumerOffset, "consumerGroup", stays, "topic", topic, // it comes again
 				"queueId", strconv.Itoa(queue), "commitOffset", strconv.FormatInt(next[queue], 10)))
 		}
 	}

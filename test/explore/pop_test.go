@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/internal/lab/ledger"
 	"rmq/internal/run"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -32,7 +33,6 @@ type poppers struct {
 
 	mu     sync.Mutex
 	of     map[string]*promised // by the place of a message, and its body
-	done   map[string]int       // bodies that were acknowledged, or may be
 	broken error                // the first promise that was
 }
 
@@ -56,7 +56,7 @@ type hand struct {
 }
 
 func newPoppers(w *world) *poppers {
-	return &poppers{w: w, of: map[string]*promised{}, done: map[string]int{}}
+	return &poppers{w: w, of: map[string]*promised{}}
 }
 
 func (p *poppers) start(seed uint64) {
@@ -244,17 +244,19 @@ func (p *poppers) judge(h *hand, at time.Time, leader *machine) {
 		s = &promised{}
 		p.of[h.place] = s
 	}
-	var err error
-	switch {
-	case at.Before(s.at): // its response has waited for the disk for so long that a later delivery has overtaken it
-	case p.w.books.holds(s.acked):
-		err = broken("acknowledged", "%s at offset %d of queue %d came from %s again at %s, and was acknowledged at %s", h.body, h.offset, h.queue, leader.ID,
-			stamp(at.UnixMilli()), stamp(s.acked.at.UnixMilli()))
-	case p.w.books.holds(s.hidden) && at.Before(s.due.Add(-slack)):
-		err = broken("visible", "%s at offset %d of queue %d came from %s again at %s, and was invisible from %s until %s", h.body, h.offset, h.queue, leader.ID,
-			stamp(at.UnixMilli()), stamp(s.hidden.at.UnixMilli()), stamp(s.due.UnixMilli()))
+	if at.Before(s.at) { // its response has waited for the disk for so long that a later delivery has overtaken it
+		return
 	}
-	if err != nil {
+	last := &ledger.Delivery{Taken: s.at}
+	if p.w.books.holds(s.acked) {
+		last.Acked = s.at // so that a pop which overlaps the acknowledgement counts too
+	}
+	if p.w.books.holds(s.hidden) {
+		last.Hidden = s.due.Add(-slack)
+	}
+	d := &ledger.Delivery{Taken: at, Arrived: at}
+	if kind := d.Breaks(last); kind != "" {
+		err := broken(string(kind), "%s at offset %d of queue %d came from %s as %v, after %v", h.body, h.offset, h.queue, leader.ID, d, last)
 		p.w.log.note("%v", err)
 		if p.broken == nil {
 			p.broken = err
@@ -275,22 +277,18 @@ func (p *poppers) ack(leader *machine, h hand) bool {
 		"offset", strconv.FormatInt(h.offset, 10), "extraInfo", h.receipt))
 	switch {
 	case err != nil:
-		p.mu.Lock()
-		p.done[h.body]++
-		p.mu.Unlock()
+		p.w.books.finish(popGroup, h.body)
 		return false
 	case resp.Code == int32(protocol.ResponseSuccess):
 		e := p.w.books.promise("acknowledged", leader)
+		p.w.books.finish(popGroup, h.body)
 		p.mu.Lock()
-		p.done[h.body]++
 		p.of[h.place].acked = e
 		p.mu.Unlock()
 		return true
 	}
 	if resp.Code == int32(protocol.ResponseServiceNotAvailable) || resp.Code == int32(protocol.ResponseSystemError) { // it may be in the log all the same
-		p.mu.Lock()
-		p.done[h.body]++
-		p.mu.Unlock()
+		p.w.books.finish(popGroup, h.body)
 	}
 	return resp.Code == int32(protocol.ResponseNoMessage)
 }

@@ -67,7 +67,7 @@ type machine struct {
 
 func newWorld(set switches, seed uint64) *world {
 	w := &world{set: set, rng: rand.New(rand.NewPCG(seed, 1)), promoted: map[*machine]bool{}}
-	w.books = &books{w: w, seen: map[string]int{}, stays: map[string]int{}}
+	w.books = &books{w: w}
 	w.books.led = time.Now()
 	w.pops = newPoppers(w)
 	w.bucket.disk = vfstest.NewHeap()

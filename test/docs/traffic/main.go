@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"rmq/client"
+	"rmq/internal/lab/ledger"
 	"rmq/internal/run"
 	"rmq/remoting/protocol"
 )
@@ -88,7 +89,7 @@ func runTraffic(ctx context.Context, a *audit) error {
 	}
 	_ = senders.Wait() // the audit has the errors
 
-	for end := time.Now().Add(drainTime); len(a.missing()) > 0 && time.Now().Before(end); {
+	for end := time.Now().Add(drainTime); len(a.violations().Of(ledger.Skipped)) > 0 && time.Now().Before(end); {
 		time.Sleep(sendPeriod)
 	}
 	popping.Cancel()
@@ -132,11 +133,11 @@ func startPulling(ctx context.Context, c *client.Client, a *audit) error {
 		Group: pullGroup,
 		From:  client.FromFirst,
 		Handler: func(_ context.Context, msgs []*client.MessageExt) error {
-			id := string(msgs[0].Body)
-			if !a.receive(pullGroup, id) {
+			acked := a.receive(pullGroup, string(msgs[0].Body))
+			if acked == nil {
 				return &client.RetryError{DelayLevel: client.DelayLevel(delay)}
 			}
-			a.finish(pullGroup, id)
+			acked()
 			return nil
 		},
 	})
@@ -182,7 +183,8 @@ func pop(ctx context.Context, admin *client.Admin, a *audit, broker, addr string
 	msgs, _ := client.DecodeMessages(resp.Body, broker)
 	acks := run.New(ctx, "ack")
 	for _, m := range msgs {
-		if !a.receive(popGroup, string(m.Body)) {
+		acked := a.receive(popGroup, string(m.Body))
+		if acked == nil {
 			continue
 		}
 		acks.Go("one", func(ctx context.Context) error {
@@ -195,7 +197,7 @@ func pop(ctx context.Context, admin *client.Admin, a *audit, broker, addr string
 					m.QueueOffset, h.PopTime, h.InvisibleTime, h.ReviveQid, broker, m.Queue.QueueID),
 			}, nil)
 			if err == nil && resp.Err() == nil {
-				a.finish(popGroup, string(m.Body))
+				acked()
 			}
 			return nil
 		})

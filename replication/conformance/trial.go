@@ -62,12 +62,15 @@ func start(t *testing.T, programs cluster.Programs, mode modes.Mode, flush strin
 		Conf: []string{
 			"autoCreateTopicEnable=false", // it would hide a lost topic
 			"grpcServerPort=0",
+			"mappedFileSizeConsumeQueue=60000",
+			"maxHashSlotNum=1000",
+			"maxIndexNum=4000",
 		},
 	})
 	check(t, err)
 	t.Cleanup(x.stop)
 	for _, n := range x.cluster.Nodes {
-		n.Env = append(n.Env, "RMQ_FAULT_POWERCUT="+journal(n), "RMQ_FAULT_BOOT=first")
+		n.Env = append(n.Env, "RMQ_FAULT_POWERCUT="+journal(n), "RMQ_FAULT_BOOT=first", "GOGC=400")
 	}
 	x.client, err = remoting.NewClient(context.WithoutCancel(t.Context()), remoting.ClientOptions{Name: "conformance"})
 	check(t, err)

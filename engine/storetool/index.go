@@ -304,7 +304,7 @@ func (c *indexCursor) finish() error {
 
 	used := int32(0)
 	wrong := 0
-	buf := make([]byte, 1<<20)
+	buf := make([]byte, min(1<<20, len(c.slots)*format.IndexSlotBytes))
 	for at := 0; at < len(c.slots); {
 		k := min(len(c.slots)-at, len(buf)/format.IndexSlotBytes)
 		off := format.IndexHeaderBytes + int64(at)*format.IndexSlotBytes

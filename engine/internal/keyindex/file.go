@@ -426,7 +426,7 @@ func (x *indexFile) writeSlots() error {
 		page := at / slotPage
 		return x.changed[page/64]>>(page%64)&1 != 0
 	}
-	b := make([]byte, 0, 1<<20)
+	b := make([]byte, 0, min(1<<20, len(x.slots)*format.IndexSlotBytes))
 	for at := 0; at < len(x.slots); {
 		if !isChanged(at) {
 			at += slotPage

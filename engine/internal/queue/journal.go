@@ -11,6 +11,7 @@ import (
 	"math"
 	"os"
 	"path"
+	"slices"
 	"sync/atomic"
 
 	"rmq/engine/format"
@@ -61,7 +62,7 @@ type queueJournal struct {
 const (
 	journalVersion  = 1
 	journalBlock    = 1 << 20 // bytes that a block of items may grow to
-	journalMaxBlock = 2 << 20 // bytes of the buffers in which blocks are built and read
+	journalMaxBlock = 2 << 20 // bytes of the buffer in which blocks are read
 )
 
 // errJournal is returned for a journal that cannot be used.
@@ -78,9 +79,6 @@ func newQueueJournal(fsys vfs.FS, dir string, fileBytes int64) *queueJournal {
 
 // startBlock begins a block in the buffer.
 func (j *queueJournal) startBlock(kind uint32) {
-	if j.buf == nil {
-		j.buf = make([]byte, 0, journalMaxBlock)
-	}
 	j.buf = binary.BigEndian.AppendUint32(j.buf[:0], layout.BlockMagic)
 	j.buf = binary.BigEndian.AppendUint32(j.buf, kind)
 	j.buf = append(j.buf, 0, 0, 0, 0, 0, 0, 0, 0) // length and crc, which endBlock fills in
@@ -298,7 +296,8 @@ func (t *Table) emit(q *ConsumeQueue, whole bool) (journaled, error) {
 		j.buf = binary.BigEndian.AppendUint64(j.buf, uint64(at))
 		j.buf = binary.BigEndian.AppendUint32(j.buf, uint32(count))
 		into := len(j.buf)
-		j.buf = j.buf[:into+int(count)*format.CQEntryBytes]
+		size := int(count) * format.CQEntryBytes
+		j.buf = slices.Grow(j.buf, size)[:into+size]
 
 		q.mu.Lock()
 		if q.cuts != cuts {

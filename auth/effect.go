@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"rmq/remoting/protocol"
 )
@@ -19,7 +20,7 @@ var usedActions = map[ResourceType]Actions{
 }
 
 // possibleName matches the names of topics and groups. Apache's broker puts a plus into some retry topics.
-var possibleName = regexp.MustCompile(`^[%|+\w-]{0,255}$`)
+var possibleName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[%|+\w-]{0,255}$`) }) // costly
 
 // Intended returns the resources that were probably meant by one that no request has, and nil for any other.
 func (r Resource) Intended() (all []Resource) {
@@ -30,8 +31,8 @@ func (r Resource) Intended() (all []Resource) {
 	case r.Type == NamespaceResource:
 		return []Resource{{TopicResource, r.Name, r.Pattern}, {GroupResource, r.Name, r.Pattern}}
 	case r.Type == ClusterResource:
-	case !possibleName.MatchString(r.Name):
-		for _, name := range strings.FieldsFunc(r.Name, func(c rune) bool { return !possibleName.MatchString(string(c)) }) {
+	case !possibleName().MatchString(r.Name):
+		for _, name := range strings.FieldsFunc(r.Name, func(c rune) bool { return !possibleName().MatchString(string(c)) }) {
 			all = append(all, Resource{r.Type, name, r.Pattern})
 		}
 	case isRetry:
@@ -57,7 +58,7 @@ func (e *entry) whyNoMatch(kind int, s *Server) string {
 	case r.Type == ClusterResource && s != nil && !r.Matches(ClusterResource, []byte(s.Cluster)):
 		return "this server is not in that cluster: use Cluster:*"
 	case r.Type == ClusterResource:
-	case !possibleName.MatchString(r.Name):
+	case !possibleName().MatchString(r.Name):
 		return "use up to 255 letters, digits and % | - _ for the name"
 	case intended != nil:
 		return fmt.Sprintf("a retry topic has the rights of its consumer group: use %s", intended[0])

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"regexp"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -263,7 +264,7 @@ func (s *Session) allowed(needs []Need) *Refusal {
 }
 
 // plainName has only the letters that names of topics and groups may have.
-var plainName = regexp.MustCompile(`^[%|*\w-]{1,255}$`)
+var plainName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[%|*\w-]{1,255}$`) }) // costly
 
 // grant returns a hint with the command that gives the user the missing right. People will paste it into a shell, so it
 // is empty if a name has unusual characters.
@@ -279,7 +280,7 @@ func (s *Session) grant(n Need) string {
 	if s.rules.Cluster == "" {
 		at = "-b NAMESERVER:PORT"
 	}
-	if !plainName.MatchString(name) || !plainName.MatchString(s.key) {
+	if !plainName().MatchString(name) || !plainName().MatchString(s.key) {
 		return ""
 	}
 

@@ -19,7 +19,7 @@ const (
 
 var (
 	validName  = regexp.MustCompile(`^[a-z][a-z0-9-]{0,23}$`)
-	validLabel = regexp.MustCompile(`^[\pL\pN ,.+/()-]{1,32}$`)
+	validLabel = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[\pL\pN ,.+/()-]{1,32}$`) }) // costly
 )
 
 // registry only grows, so the place of a mode stays valid. Readers take no lock.
@@ -111,7 +111,7 @@ func (m Mode) validate() error {
 		return errors.New("TakesOver is for two or more nodes that do not elect: clear it or Elects")
 	case !validName.MatchString(m.Name) || m.Name == "group": // rmqbench takes "group" for raft
 		return fmt.Errorf("name it with up to 24 lower-case letters, digits and hyphens, other than %q", "group")
-	case !validLabel.MatchString(m.Label):
+	case !validLabel().MatchString(m.Label):
 		return fmt.Errorf("label %.40q: use up to 32 letters, digits, blanks and any of ,.+/()-", m.Label)
 	case m.Nodes < 1 || m.Nodes > maxNodes:
 		return fmt.Errorf("%d nodes: use 1 to %d", m.Nodes, maxNodes)

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -144,8 +145,8 @@ func TestNoMachinePaths(t *testing.T) {
 		if bytes.IndexByte(b, 0) >= 0 || strings.Contains(name, "testdata/fuzz/") {
 			continue // not text
 		}
-		if at := machine.FindIndex(b); at != nil {
-			t.Errorf("%s:%d names %q", name, 1+bytes.Count(b[:at[1]], []byte("\n")), b[at[0]:at[1]])
+		for _, line := range linesWith(b, machine, "work/", "farm/", "home/", "root/", "golang", "maven", "crates", "npmjs") {
+			t.Errorf("%s names a machine: %s", name, line)
 		}
 	}
 }
@@ -163,4 +164,15 @@ func TestSearchesFind(t *testing.T) {
 	for _, good := range []string{"/net" + "work/x", "docs/home/x", "./work/x", "Maven Central"} {
 		require.False(t, machine.MatchString(good), good)
 	}
+}
+
+// linesWith returns the lines that match, each of which has one of the words. Those are far cheaper to find.
+func linesWith(text []byte, pattern *regexp.Regexp, words ...string) (found [][]byte) {
+	for line := range bytes.Lines(text) {
+		has := func(word string) bool { return bytes.Contains(line, []byte(word)) }
+		if slices.ContainsFunc(words, has) && pattern.Match(line) {
+			found = append(found, bytes.TrimSpace(line))
+		}
+	}
+	return found
 }

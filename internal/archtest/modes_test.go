@@ -22,7 +22,7 @@ func TestModesComeFromRegistry(t *testing.T) {
 		}
 		text, err := os.ReadFile(path.Join(root, name))
 		require.NoError(t, err)
-		for _, line := range testsMode.FindAll(text, -1) {
+		for _, line := range linesWith(text, testsMode, "epl ", "DLeger") {
 			t.Errorf("%s: %s: ask package modes", name, line)
 		}
 	}

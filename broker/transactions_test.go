@@ -107,8 +107,9 @@ func (slowIndex) WaitDispatchedPos(ctx context.Context, _ int64) error {
 
 // A producer whose outcome was not taken in time is told so, and never that it is stored.
 func TestTransactionBusy(t *testing.T) {
-	b, p := startSmall(t, "syncFlushTimeout=50", "slaveTimeout=50")
+	b, p := startSmall(t)
 	end := ended(t, p.call(half("T", "x")), message.FlagCommit)
+	p.ask(configUpdate("syncFlushTimeout=50\nslaveTimeout=50"), nil)
 	b.produce.Transact.SetMaster(false)
 	b.produce.Transact = transaction.New(transaction.Options{Store: slowIndex{b.node.Store}, Broker: produce.TransactionHost{Service: b.produce}})
 	b.produce.Transact.SetMaster(true)

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/factor"
+	"rmq/internal/lab/labtest"
 	"rmq/message"
 	"rmq/results"
 )
@@ -197,6 +198,7 @@ func TestLargeCellStays(t *testing.T) {
 
 // Proves that a run which is interrupted anywhere resumes with the same load, and keeps no figure without an audit.
 func TestResumeAudits(t *testing.T) {
+	labtest.Long(t)
 	for _, budget := range []time.Duration{0, time.Minute} {
 		for _, at := range []time.Duration{2, 14, 19} {
 			synctest.Test(t, func(t *testing.T) {

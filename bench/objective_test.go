@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 )
 
@@ -35,6 +36,7 @@ func (l *limited) Open(context.Context, Config) (Session, error) {
 
 // Proves that the search finds the known capacity of a target, and never reports a rate that only a short try has kept.
 func TestObjective(t *testing.T) {
+	labtest.Long(t)
 	for name, c := range map[string]struct {
 		objective  string
 		tiresAfter time.Duration
@@ -65,6 +67,7 @@ func TestObjective(t *testing.T) {
 
 // Proves that a rate whose measurement does not fit into MaxBytes is lowered and marked, instead of breaking the round.
 func TestObjectiveWithinMaxBytes(t *testing.T) {
+	labtest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		p := testPlan(t, nil)
 		p.Drivers["fake"] = &limited{each: time.Millisecond, tiresAfter: time.Hour}

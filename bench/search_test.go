@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 )
 
@@ -212,6 +213,7 @@ func TestResume(t *testing.T) {
 
 // Proves that a later run takes over the setting of a search, unless it could be outdated or cannot be read.
 func TestSettingsAreKept(t *testing.T) {
+	labtest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		fast := map[string]string{"fast": "yes"}

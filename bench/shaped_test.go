@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/factor"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/shape"
 	"rmq/internal/traffic"
 	"rmq/message"
@@ -151,6 +152,7 @@ func TestPausesNeedNoSyncs(t *testing.T) {
 
 // Proves that the search finds the speed that a target of known capacity allows, and gives up hopeless tries early.
 func TestHighestSpeed(t *testing.T) {
+	labtest.Long(t)
 	for _, c := range []struct {
 		each      time.Duration
 		objective string

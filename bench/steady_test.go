@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 )
 
@@ -43,6 +44,7 @@ func quickly() time.Duration { return 100 * time.Microsecond }
 
 // Proves that throughput is what the consumers receive, and that a growing backlog is a load which was not sustained.
 func TestSlowConsumerIsReported(t *testing.T) {
+	labtest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		r := followed(t, &fanOut{}, 3000, "", quickly)
 		require.InDelta(t, 3000, r.Throughput.AckedPerS, 30)

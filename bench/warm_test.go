@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 )
 
@@ -58,6 +59,7 @@ func (s *jvmSession) Counters() Counters {
 
 // Proves that a JVM is measured only after it has compiled, also after each freeze, and is not ranked if it never ends.
 func TestWarmUpAwaitsCompilers(t *testing.T) {
+	labtest.Long(t)
 	for name, c := range map[string]struct {
 		jvm      jvm
 		warmUps  int

@@ -221,6 +221,7 @@ func TestExpiryWhileNothingReads(t *testing.T) {
 
 // The fillers of a replica share one survey, which ends at a record that another replica has.
 func TestRunOfFillers(t *testing.T) {
+	labtest.Long(t)
 	withSample(t, func(t *testing.T, sm *sample) {
 		eachMisread(t, func(drive *misreading, what string) {
 			heap := sm.stopped.KillImage()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 	"rmq/results/resultstest"
 )
@@ -16,6 +17,7 @@ import (
 // Proves that a run comes out of its archive with all its figures, whole or with as much detail as fits; that the same run gives the same
 // bytes; and that a run that does not fit is refused with both sizes.
 func TestArchive(t *testing.T) {
+	labtest.Long(t)
 	st, err := resultstest.Write(filepath.Join(t.TempDir(), "run"), resultstest.Options{Reps: 2, DurS: 3})
 	require.NoError(t, err)
 	run, err := st.Load()

@@ -77,6 +77,7 @@ func TestEqualRunsSeldomFail(t *testing.T) {
 
 // Proves by simulation that fourteen repetitions with a spread of 5 % find what slows all cells by 1.2 times.
 func TestSlowdownIsFound(t *testing.T) {
+	labtest.Long(t)
 	for _, paired := range []bool{true, false} {
 		for _, cells := range []int{1, 2, 4, 16} {
 			m := machine{rand.New(rand.NewPCG(20261219, 3)), cells, 14, 0.05, paired}

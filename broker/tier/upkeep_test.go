@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/objectstore"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -117,9 +119,12 @@ func TestDeathAtEachStep(t *testing.T) {
 	w.rules.Store("brief", time.Hour)
 	n := w.start(vfstest.NewHeap())
 	n.settle()
-	for steps := range int64(70) {
+	const last = 69
+	deaths := rand.New(rand.NewPCG(labtest.Seed(t), 0)).Perm(last)[:min(last, labtest.Sample(t, 20, last))]
+	slices.Sort(deaths)
+	for _, steps := range append(deaths, last) {
 		d := &dying{Bucket: w.bucket}
-		d.left.Store(steps)
+		d.left.Store(int64(steps))
 		n = n.restart(func(o *Options, _ *engine.Options) {
 			commit := o.Commit
 			o.Bucket = d

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 	"rmq/results/report"
 )
@@ -38,6 +39,7 @@ func numbers(t *testing.T, text, pattern string) (all []float64) {
 
 // Proves that the chart of a large run has every setting, and room for the labels of its axis beside long names.
 func TestChartDropsNoSetting(t *testing.T) {
+	labtest.Long(t)
 	var outcomes []outcome
 	for i := range 40 {
 		outcomes = append(outcomes, perS(fmt.Sprintf("async none %s=%d", strings.Repeat("x", 80), i), float64(i*i)))

@@ -107,6 +107,7 @@ func TestCompareAnswer(t *testing.T) {
 
 // Proves that no line is wider than the terminal, however narrow it is and however much varies.
 func TestCompareFitsTheTerminal(t *testing.T) {
+	labtest.Long(t)
 	a := resultstest.Options{Reps: 2, Cells: resultstest.Replicated([]string{"async", "sync"}, []string{"none", "raft"}, []int{1, 1024})}
 	c := against(t, a, slower(a, 0.5, 0.6))
 	for _, width := range []int{40, 60, 80, 200} {

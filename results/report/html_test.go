@@ -68,6 +68,7 @@ var (
 // Proves that the page fetches nothing: no address, no element or attribute that loads, no script
 // that could, and links only within the page or to files beside it.
 func TestHTMLFetchesNothing(t *testing.T) {
+	labtest.Long(t)
 	for name, o := range map[string]resultstest.Options{"quick": quick(), "troubled": troubled()} {
 		got := string(page(t, o))
 		for what, re := range map[string]*regexp.Regexp{"address": address, "loading element": loads, "fetch": fetches} {
@@ -141,6 +142,7 @@ func TestHTMLContent(t *testing.T) {
 
 // Proves that no line of any screen is wider than the terminal, and that every cell has its rate on it.
 func TestTextFits(t *testing.T) {
+	labtest.Long(t)
 	wide := resultstest.Options{Cells: resultstest.Matrix([]string{"async", "sync"}, []int{1, 2, 4, 8, 16, 32, 64, 128}, []int{64}), Reps: 2, DurS: 2, Label: strings.Repeat("long label ", 20)}
 	for name, o := range map[string]resultstest.Options{"one": oneCell(), "quick": quick(), "troubled": troubled(), "wide": wide} {
 		r := open(t, o)

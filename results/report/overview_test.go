@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 	"rmq/results/report"
 	"rmq/results/resultstest"
@@ -45,6 +46,7 @@ func atFullSpeed(driver string, size int) results.Cell {
 
 // Proves that the overview has each verdict, that a tool is one more side and no veto; and that the report shows what was tried.
 func TestOverview(t *testing.T) {
+	labtest.Long(t)
 	kafka := map[int]float64{100: 50e3, 200: 99.5e3, 300: 120e3, 400: 50e3, 500: 130e3, 600: 50e3}
 	var cells []results.Cell
 	for size := 100; size <= 600; size += 100 {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 	"rmq/results/report"
 	"rmq/results/resultstest"
@@ -245,6 +246,7 @@ func loaded(t *testing.T) *report.Renderer {
 // Proves that systems under two loads stand in a table for each load, with latencies at loads that are the same for all; that a chart
 // has a line for each system which ends where it takes no more; and that each row says whether a power cut has shown its promise.
 func TestSystemsUnderLoads(t *testing.T) {
+	labtest.Long(t)
 	r := loaded(t)
 	cut := func(driver string, missing int) *results.Cut {
 		return &results.Cut{

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 	"rmq/results/report"
 	"rmq/results/resultstest"
@@ -89,6 +90,7 @@ func said(t *testing.T, r *report.Renderer, words ...string) []string {
 // Proves that the advice compares modes only at equal settings, names every mode that the spreads leave in the race, and
 // ranks by latency where the load is given.
 func TestAdviceIsTrue(t *testing.T) {
+	labtest.Long(t)
 	const killed, cut, dead = "To survive a killed process: async flush", "To survive a power cut: ", "To survive one dead node: async flush"
 	for name, c := range map[string]struct {
 		run  resultstest.Options
@@ -196,6 +198,7 @@ func TestDriveIsNoOtherWork(t *testing.T) {
 // Proves that a system is better only if it beats each rival, that rivals share the risk of a loss,
 // and that a latency counts only if it was sustained.
 func TestWinsAreTrue(t *testing.T) {
+	labtest.Long(t)
 	const ours, kafka, nats, fixed = "async none", "async none driver=kafka", "async none driver=nats", " rate=8000"
 	quickButRejecting := truth{PerS: 2000, P99US: 10}
 	for _, c := range []struct {

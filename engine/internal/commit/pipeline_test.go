@@ -214,7 +214,7 @@ func TestSteps(t *testing.T) {
 // Proves that no mix of callers loses a wake-up, which would be a deadlock here, or publishes out of order.
 func TestCallersAtOnce(t *testing.T) {
 	seed := labtest.Seed(t)
-	for round := range uint64(400) {
+	for round := range uint64(labtest.Sample(t, 80, 400)) {
 		virtualtime.Test(t, func(t *testing.T) {
 			l := start(t, round%2 == 0, 0)
 			ways := []func(){

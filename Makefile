@@ -4,7 +4,8 @@ GO          ?= go
 # Compiler and linker are a fifth faster with fewer garbage collections. They write the same files.
 COMPILE      = -toolexec 'env GOGC=400'
 # The timeout is for tests that hang: a slow machine is no fault.
-GOFLAGS_TEST = $(COMPILE) -p 4 -timeout 20m
+# Many packages keep all cores busy, and further threads in a compiler would only spin.
+GOFLAGS_TEST = -toolexec 'env GOGC=400 GOMAXPROCS=1' -p 4 -timeout 20m
 BIN          = bin
 STARTED      = $(notdir $(wildcard cmd/mq*))
 PREFIX      ?= /usr/local
@@ -13,7 +14,8 @@ OSES        ?= linux darwin windows
 comma       := ,
 
 # The target lint looks at more, and once: each kind of test build would look at every dependency anew.
-export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -vet=off
+# Debug information costs a sixth of a build. Profiles and stack traces need none; DEBUG=1 is for a debugger.
+export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -vet=off $(if $(DEBUG),,-gcflags=all=-dwarf=false -ldflags=-w)
 # What is tested and measured is built like what is packaged. With cgo a broker cannot set its timer slack.
 export CGO_ENABLED = 0
 
@@ -86,10 +88,12 @@ test: go-version ## go test ./...: the tests that need no root, git, network or 
 test-long: go-version ## the tests that make test skips: real programs, sweeps, the manual's commands (needs root and make tools)
 	GO='$(GO)' test/long.sh $(GOFLAGS_TEST)
 
-CI_SUITES = race client-sim explore sweep drills hardening soak matrix corruption conformance interop-store interop manuals
+CI_SUITES  = drills hardening soak matrix corruption conformance interop-store interop manuals race
+# Real programs mostly wait. These parts have no real clock, and use the cores meanwhile.
+CI_BETWEEN = lint api race-build suite-client-sim suite-explore suite-sweep
 
-ci: ## what CI runs after make test: test-long, lint, api, and the short form of some suites
-	@SHORT=1 test/parts.sh "" generated lint api test-long $(CI_SUITES:%=suite-%)
+ci: generated ## what CI runs after make test: test-long, lint, api, and the short form of some suites
+	@SHORT=1 BETWEEN='$(CI_BETWEEN)' test/parts.sh "" test-long $(CI_SUITES:%=suite-%)
 	@$(clean-tree)
 
 release-check: ## every suite in full, for many hours; it resumes until the commit changes

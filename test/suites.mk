@@ -2,7 +2,7 @@
 
 SUITES := $(shell sed -n 's/^suite-\([a-z0-9-]*\):.*/\1/p' test/suites.mk)
 
-.PHONY: suite $(SUITES:%=suite-%) build-faults build-released k8s-install manifests
+.PHONY: suite $(SUITES:%=suite-%) race-build build-faults build-released k8s-install manifests
 
 # Some systems have a NAME in the environment.
 SUITE = $(if $(filter command line,$(origin NAME)),$(NAME))
@@ -23,7 +23,7 @@ SEED   ?= $(RMQ_SEED)
 ROUNDS ?= $(RMQ_ROUNDS)
 # $(call suite-test,ROUNDS OF THE WHOLE SUITE,ROUNDS OF THE SHORT FORM,SEED OF THE SHORT FORM)
 suite-test = RMQ_TESTS=$(if $(SHORT),long,full) RMQ_ROUNDS=$(or $(ROUNDS),$(if $(SHORT),$(2),$(1))) RMQ_SEED=$(or $(SEED),$(if $(SHORT),$(3))) \
-	RMQ_CELLS='$(value CELLS)' RMQ_MODES='$(MODES)' $(GO) test $(COMPILE) -count=1 $(if $(SHORT),-timeout 20m,-v -timeout 0)
+	RMQ_CELLS='$(value CELLS)' RMQ_MODES='$(MODES)' $(GO) test $(COMPILE) -count=1 $(if $(SHORT),-timeout 60m,-v -timeout 0)
 # A whole run of a fault suite goes into docs/reference/faults.md, also if it fails.
 PARTIAL  = $(SHORT)$(SEED)$(value CELLS)
 RECORD   = $(if $(PARTIAL),,RMQ_RESULTS=$(CURDIR)/internal/lab/fault)
@@ -38,6 +38,9 @@ suite-anywhere: programs #: go test ./... as a plain user, from an archive, on a
 
 # These tests are bound by CPU, so no more packages run at once than there are cores, which is the default.
 RACE_PACKAGES = ./engine ./engine/internal/... ./engine/mappedfile ./remoting ./namesrv ./broker/... ./proxy ./client ./replication/...
+
+race-build: go-version
+	CGO_ENABLED=1 $(GO) list $(COMPILE) -race -test -export $(RACE_PACKAGES) >/dev/null
 
 suite-race: go-version #: the tests of what has goroutines, under the race detector; the short form leaves out the long ones
 	CGO_ENABLED=1 GORACE="suppressions='$(CURDIR)/tools/race.supp' $$GORACE" RMQ_TESTS=$(if $(SHORT),,long) \
@@ -93,6 +96,7 @@ suite-client-sim-old: history #: that simulation must fail each guarantee with a
 
 UPGRADES_FROM := 96aa08e 78ad959 93a815b 889325c 1d9181f
 DRILLS         = -tags drills ./test/drills
+SIDE_BY_SIDE   = $(if $(SHORT),-parallel 4)
 
 build-faults: go-version ## programs with fault injection, for tests only, into bin/faults
 	@mkdir -p $(BIN)/faults
@@ -106,16 +110,16 @@ build-released: history # brokers of the earlier releases that a cluster can be 
 	done
 
 suite-matrix: programs build-faults #: kills, power cuts, bad disks and cut links in each mode; it resumes; CELLS=F01,F04 MODES=nA,rS (root)
-	$(RECORD) $(call suite-test,$(if $(PARTIAL),1,5)) -run '^TestMatrix' $(DRILLS) $(ARGS) $(RECORDED)
+	$(RECORD) $(call suite-test,$(if $(PARTIAL),1,5)) $(SIDE_BY_SIDE) -run '^TestMatrix' $(DRILLS) $(ARGS) $(RECORDED)
 
 suite-hardening: build #: kills under load, bad input and full disks (root)
-	$(call suite-test,30,1) -run '^TestRobust' $(DRILLS) $(ARGS)
+	$(call suite-test,30,1) $(SIDE_BY_SIDE) -run '^TestRobust' $(DRILLS) $(ARGS)
 
 suite-soak: programs build-faults #: random faults in random order, with retention on; CELLS is a part of their names, MODES=nA,rS
-	$(RECORD) $(call suite-test) -run '^TestSoak' $(DRILLS) $(ARGS) $(RECORDED)
+	$(RECORD) $(call suite-test) $(SIDE_BY_SIDE) -run '^TestSoak' $(DRILLS) $(ARGS) $(RECORDED)
 
 suite-drills: build $(if $(SHORT),,build-faults $(JAVA_CLIENTS)) #: failover in each topology of conf
-	$(call suite-test,,1) -run '^TestDrill$(if $(SHORT),(Single|TwoMasters|Group|TimerSingle))' -skip '^TestDrillUpgrade' $(DRILLS) $(ARGS)
+	$(call suite-test,,1) $(SIDE_BY_SIDE) -run '^TestDrill$(if $(SHORT),(Single|TwoMasters|Group|Timers|Transactions))' -skip '^TestDrillUpgrade' $(DRILLS) $(ARGS)
 
 suite-upgrade: build build-released #: rolling upgrades from earlier releases under load, and back
 	$(call suite-test) -run '^TestDrillUpgrade' $(DRILLS) $(ARGS)

@@ -123,6 +123,9 @@ func (x *trial) scan(n *cluster.Node, found func(number int64)) {
 	own.Store = x.TempDir()
 	check(x.T, os.CopyFS(own.Segments(), os.DirFS(n.Segments())))
 	o := wire.StoreOptions(&own, segmentBytes)
+	o.QueueFileBytes = queueFileBytes
+	o.MaxHashSlots = hashSlots
+	o.MaxIndexEntries = indexEntries
 	manifest, err := os.ReadFile(filepath.Join(n.Segments(), "..", "rmq", "manifest")) // it names the format
 	check(x.T, err)
 	check(x.T, os.Mkdir(filepath.Join(o.Dir, "rmq"), 0o755))

@@ -26,6 +26,11 @@ const (
 	segmentBytes = 1 << 20 // so that the log rolls in most rounds
 	runID        = 1
 	patience     = time.Minute
+
+	// Brokers start hundreds of times, and would clear files of the default sizes each time.
+	queueFileBytes = 60_000
+	hashSlots      = 1000
+	indexEntries   = 4000
 )
 
 // trial is one cluster, and the record of all messages that it was sent.
@@ -62,9 +67,9 @@ func start(t *testing.T, programs cluster.Programs, mode modes.Mode, flush strin
 		Conf: []string{
 			"autoCreateTopicEnable=false", // it would hide a lost topic
 			"grpcServerPort=0",
-			"mappedFileSizeConsumeQueue=60000",
-			"maxHashSlotNum=1000",
-			"maxIndexNum=4000",
+			fmt.Sprint("mappedFileSizeConsumeQueue=", queueFileBytes),
+			fmt.Sprint("maxHashSlotNum=", hashSlots),
+			fmt.Sprint("maxIndexNum=", indexEntries),
 		},
 	})
 	check(t, err)

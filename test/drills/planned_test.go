@@ -232,7 +232,7 @@ func (r *steadyRun) judge(t *testing.T, name string) {
 			}
 		}
 		t.Logf("%s: %s consumers paused for %v at most (%s)", name, kind, pause, pausedAt.Format(time.StampMilli))
-		assert.NoError(t, r.history.AuditGroup(kind, nil).Err(), name)
 		assert.LessOrEqual(t, pause, longestPause, "%s %s", name, kind)
+		assert.NoError(t, r.history.AuditGroup(kind, nil).Err(), name)
 	}
 }

@@ -90,13 +90,13 @@ func (s *Spec) Promise(mode string) Promise {
 	return NoCell
 }
 
-func same(p Promise) []Promise {
-	return slices.Repeat([]Promise{p}, len(Modes))
+func noLoss() []Promise {
+	return slices.Repeat([]Promise{NoLoss}, len(Modes))
 }
 
-// replicated is for faults that need a second node.
-func replicated(p Promise) []Promise {
-	return append([]Promise{NoCell, NoCell}, same(p)[2:]...)
+// noLossIfReplicated is for faults that need a second node.
+func noLossIfReplicated() []Promise {
+	return append([]Promise{NoCell, NoCell}, noLoss()[2:]...)
 }
 
 // Matrix are the rows.
@@ -104,14 +104,14 @@ var Matrix = []Spec{
 	{
 		ID:       "F01",
 		Fault:    "kill -9 of the master or leader, restart",
-		Promises: same(NoLoss),
+		Promises: noLoss(),
 		Also:     "the restart, with a few MB of log, takes less than 10 s",
 		Play:     Play{Short: "nS sA rS", Events: []string{"kill", "stop"}},
 	},
 	{
 		ID:       "F02",
 		Fault:    "kill -9 at 12 fault points: 4 in the log, 3 in queues, checkpoint and state, 2 in metadata, 3 in recovery",
-		Promises: same(NoLoss),
+		Promises: noLoss(),
 		Also:     "each run hits at least 8 of the points",
 		Play:     Play{Faults: true, Scale: "a run waits 6 s for a point"},
 	},
@@ -125,20 +125,20 @@ var Matrix = []Spec{
 	{
 		ID:       "F04",
 		Fault:    "kill -9 of all, restart",
-		Promises: same(NoLoss),
+		Promises: noLoss(),
 		Also:     "sends resume within 15 s of the restart",
 	},
 	{
 		ID:       "F05",
 		Fault:    "the master or leader is stopped by SIGSTOP and resumes later",
-		Promises: same(NoLoss),
+		Promises: noLoss(),
 		Also:     "r, f: sends resume within 15 s, while the leader is frozen",
 		Play:     Play{Scale: "frozen for 1.5 to 4 s", Events: []string{"freeze"}},
 	},
 	{
 		ID:       "F06",
 		Fault:    "a slave or follower is stopped by SIGSTOP",
-		Promises: replicated(NoLoss),
+		Promises: noLossIfReplicated(),
 		Also:     "a, r, f: sends are acknowledged meanwhile",
 		Play:     Play{Scale: "frozen for 1.5 to 4 s"},
 	},
@@ -152,7 +152,7 @@ var Matrix = []Spec{
 	{
 		ID:       "F11",
 		Fault:    "power cut at a slave or follower",
-		Promises: replicated(NoLoss),
+		Promises: noLossIfReplicated(),
 		Also:     "it is in sync again without an operator",
 		Play:     Play{Drive: true},
 	},
@@ -179,7 +179,7 @@ var Matrix = []Spec{
 	{
 		ID:       "F20",
 		Fault:    "no space left: log, queues, index, metadata",
-		Promises: same(NoLoss),
+		Promises: noLoss(),
 		Also:     "code 14 with the path; sends resume within 10 s once there is room",
 		Play:     Play{Faults: true},
 	},
@@ -193,7 +193,7 @@ var Matrix = []Spec{
 	{
 		ID:       "F24",
 		Fault:    "each sync stalls for 0.2 to 1 s",
-		Promises: same(NoLoss),
+		Promises: noLoss(),
 		Also:     "memory grows by less than 128 MiB",
 		Play:     Play{Faults: true, Scale: "the disk is slow for 3 s", Events: []string{"slow-leader-disk", "slow-all-disks"}},
 	},
@@ -245,40 +245,40 @@ var Matrix = []Spec{
 	{
 		ID:       "F43",
 		Fault:    "flapping links",
-		Promises: replicated(NoLoss),
+		Promises: noLossIfReplicated(),
 		Also:     "sends resume within 20 s once the links are stable",
 		Play:     Play{Links: true},
 	},
 	{
 		ID:       "F44",
 		Fault:    "delay of 2, 20 and 200 ms, and a cap of 1 Mbit/s",
-		Promises: replicated(NoLoss),
+		Promises: noLossIfReplicated(),
 		Play:     Play{Links: true, Scale: "each delay and the cap last 2 s", Events: []string{"slow"}},
 	},
 	{
 		ID:       "F45",
 		Fault:    "responses are lost",
-		Promises: same(NoLoss),
+		Promises: noLoss(),
 		Also:     "duplicates are at most the retries",
 	},
 	{
 		ID:       "F46",
 		Fault:    "name servers: one killed, all killed, back empty",
-		Promises: same(NoLoss),
+		Promises: noLoss(),
 		Also:     "known routes keep working; an empty name server has the routes within 10 s",
 		Play:     Play{NameServers: 2},
 	},
 	{
 		ID:       "F48",
 		Fault:    "a forged replication peer",
-		Promises: replicated(NoLoss),
+		Promises: noLossIfReplicated(),
 		Also:     "its connection is closed within 10 s",
 		Play:     Play{Short: "sS rA"},
 	},
 	{
 		ID:       "F60",
 		Fault:    "rolling restart, then a transfer of leadership or a switch-over",
-		Promises: replicated(NoLoss),
+		Promises: noLossIfReplicated(),
 		Also:     "exit code 0; a, s: the promotion needs no --accept-loss",
 		Play:     Play{Short: "sS rS", Events: []string{"handover"}},
 	},

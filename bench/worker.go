@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -495,8 +494,8 @@ func (w *worker) awaitDue(end int64) {
 // that are due and not acknowledged.
 func (w *worker) runOpen(ctx context.Context) error {
 	// A worker that moves between threads also moves between cores, and displaces the broker.
-	runtime.LockOSThread() // never unlocked: the thread ends with its timer slack
-	host.ExactTimers()
+	// The thread must outlive the load, or its counters would be missing from the last snapshot.
+	defer host.ExactThread()()
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 

@@ -4,11 +4,11 @@ package probe
 
 import (
 	"context"
-	"runtime"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"rmq/internal/host"
 	"rmq/internal/lab/repeat"
 	"rmq/results"
 )
@@ -63,14 +63,7 @@ func (s *session) measureTimers(ctx context.Context, slice time.Duration) error 
 
 // napOnThread sleeps with nanosleep(2) on a locked thread whose timer slack is 1 ns meanwhile.
 func napOnThread(ctx context.Context, h *hist, until time.Time) error {
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	if err := unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0); err != nil {
-		return err
-	}
-	defer func() {
-		_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 0, 0, 0, 0)
-	}() // 0 puts the thread's default back
+	defer host.ExactThread()()
 
 	nap := unix.NsecToTimespec(int64(napTime))
 	for ctx.Err() == nil {

@@ -1,11 +1,8 @@
 package host
 
 import (
-	"runtime"
 	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // Dependent is [OwnGroup] for a child that is killed when the thread that started it ends.
@@ -18,13 +15,7 @@ func SetNice(thread, nice int) error { return syscall.Setpriority(syscall.PRIO_P
 
 // Block waits in a system call, as for a disk. time.Sleep would round short times up to a millisecond.
 func Block(d time.Duration) {
-	// So would the timer slack of a broker.
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	if slack, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0); err == nil {
-		ExactTimers()
-		defer func() { _ = unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(slack), 0, 0, 0) }() // it was valid before
-	}
+	defer ExactThread()() // so would the timer slack of a broker
 	for end := time.Now().Add(d); d > 0; d = time.Until(end) {
 		_ = syscall.Nanosleep(new(syscall.NsecToTimespec(int64(d))), nil) // the loop handles a signal
 	}

@@ -2,10 +2,16 @@
 
 package host
 
-import "time"
+import (
+	"runtime"
+	"time"
+)
 
-// ExactTimers does nothing: only Linux has a timer slack.
-func ExactTimers() {}
+// ExactThread locks the caller to its thread until release. Only Linux has a timer slack.
+func ExactThread() (release func()) {
+	runtime.LockOSThread()
+	return runtime.UnlockOSThread
+}
 
 // Nanosleep is [time.Sleep].
 func Nanosleep(d time.Duration) { time.Sleep(d) }

@@ -3,7 +3,6 @@ package guest
 import (
 	"context"
 	"math"
-	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -78,8 +77,7 @@ func (t *thread) done(n int64, err error) {
 func (t *thread) run(ctx context.Context) error {
 	defer t.ring.Done.Store(1)
 	if t.Paced {
-		runtime.LockOSThread() // never unlocked: the thread ends with its timer slack
-		host.ExactTimers()
+		defer host.ExactThread()()
 	}
 	for ctx.Err() == nil && (t.base == 0 || t.now() < t.base) {
 		host.Nanosleep(maxSleep)

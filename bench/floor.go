@@ -12,20 +12,20 @@ import (
 // phaseFloor is the Task.RateFrom of a load on a target that does nothing, and its phase in the progress.
 const phaseFloor = "floor"
 
+// floorRepeats is the number of measurements of an open loop: the median of their p99s survives one stall.
+const floorRepeats = 3
+
 // floorTask returns the load of a job for such a target, if their figures compare.
 func (p *Plan) floorTask(j *job) (_ Task, ok bool) {
 	c := j.w.Cell
 	t := Task{Workload: j.w, Part: j.task.Part, RatePerS: j.out.Result.Load.RatePerS, RateFrom: phaseFloor}
 	w := &t.Workload
-	w.Duration = min(w.Duration, longestPoint)
+	w.Duration = min(w.Duration, longestPoint) / 2
 	w.Warmup = min(w.Warmup, w.Duration/4)
 	w.Settle = min(w.Settle, settleCheck)
 	w.Kill = false
 	w.EveryTopic = false
 	w.everyQueue = false
-	if t.Part == results.PartClosed {
-		w.Duration /= 2 // a rate needs fewer messages than a p99
-	}
 	w.Cell = results.Cell{
 		Driver: factor.Null, Flush: "async", Repl: "none", Write: "pwrite", Topics: 1, Queues: DefaultQueues,
 		SizeBytes: c.SizeBytes, Sizes: c.Sizes, Producers: c.Producers, Window: c.Window, Arrival: c.Arrival, Entropy: c.Entropy,
@@ -48,7 +48,7 @@ func (r *matrixRun) measureFloors(ctx context.Context) error {
 		return nil
 	}
 	m := r.manifest
-	measured := map[string]int{} // indexes of m.Floors
+	measured := map[string][]int{} // indexes of m.Floors
 	for _, j := range jobs {
 		id := j.rep.Cell.ID()
 		t, ok := r.p.floorTask(j)
@@ -56,26 +56,44 @@ func (r *matrixRun) measureFloors(ctx context.Context) error {
 			continue
 		}
 		load := fmt.Sprint(t.Workload.Cell.ID(), t.Part, t.RatePerS)
-		if i, ok := measured[load]; ok {
-			m.Floors[i].Cells = append(m.Floors[i].Cells, id)
-			continue
+		if measured[load] == nil {
+			floors, err := r.measureFloor(ctx, j, t)
+			if ctx.Err() != nil {
+				return context.Cause(ctx)
+			}
+			if err != nil {
+				r.p.Floors = false
+				r.p.Progress(Progress{Phase: "warning", Detail: "the floor was not measured: " + oneLine(err)})
+				break
+			}
+			for _, f := range floors {
+				measured[load] = append(measured[load], len(m.Floors))
+				m.Floors = append(m.Floors, f)
+			}
 		}
+		for _, i := range measured[load] {
+			m.Floors[i].Cells = append(m.Floors[i].Cells, id)
+		}
+	}
+	return r.store.WriteManifest(m)
+}
 
+// measureFloor runs the floorTask of a job, and returns its repeats without their cells.
+func (r *matrixRun) measureFloor(ctx context.Context, j *job, t Task) (floors []results.Floor, _ error) {
+	repeats := 1
+	if t.Part == results.PartOpen {
+		repeats = floorRepeats
+	}
+	for range repeats {
 		t.life = &life{side: j.side} // so that no directory is kept
 		out, err := r.part(ctx, j.rep, t)
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
 		if err != nil {
-			r.p.Floors = false
-			r.p.Progress(Progress{Phase: "warning", Detail: "the floor was not measured: " + oneLine(err)})
-			break
+			return nil, err
 		}
-		measured[load] = len(m.Floors)
-		m.Floors = append(m.Floors, results.Floor{
-			Cells: []string{id}, Part: t.Part, OfferedPerS: t.RatePerS,
+		floors = append(floors, results.Floor{
+			Part: t.Part, OfferedPerS: t.RatePerS,
 			AckedPerS: out.Result.Throughput.AckedPerS, Latency: out.Result.Latency.Response,
 		})
 	}
-	return r.store.WriteManifest(m)
+	return floors, nil
 }

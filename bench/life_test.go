@@ -142,11 +142,13 @@ func TestCurvesAndFloors(t *testing.T) {
 			require.EqualValues(t, len(m.opened[i+1][0].bodies), rep.Closed.Verify.ByScan+rep.Open.Verify.ByScan)
 		}
 		floors := run.Manifest.Floors
-		require.Len(t, floors, 2)
+		require.Len(t, floors, 1+floorRepeats)
 		require.InEpsilon(t, 2000, floors[0].AckedPerS, 0.01)
-		require.Equal(t, 200.0, floors[1].OfferedPerS)
-		require.InEpsilon(t, 1000, floors[1].Latency.P50, 0.01)
-		require.Len(t, floors[1].Cells, 2)
+		for _, f := range floors[1:] {
+			require.Equal(t, 200.0, f.OfferedPerS)
+			require.InEpsilon(t, 1000, f.Latency.P50, 0.01)
+			require.Len(t, f.Cells, 2)
+		}
 
 		// Without turns a curve has a target of its own, whose loss has no result to show in.
 		m, p = keeping(t, 2, 5)

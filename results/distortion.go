@@ -108,8 +108,11 @@ func (s *CellSummary) Fall() (share float64) {
 	return share
 }
 
+// tailSteal is the share of the cores from which on steal time can set a p99: it comes as stalls of milliseconds.
+const tailSteal = 0.01
+
 // Steal returns the share of the cores that the hypervisor took in at least half of the rounds; 0 if that is too little to
-// raise a latency. A few percent are enough, because they come as stalls of milliseconds.
+// raise a latency.
 func (s *CellSummary) Steal() float64 {
 	var shares []float64
 	for _, rep := range s.counted {
@@ -121,7 +124,7 @@ func (s *CellSummary) Steal() float64 {
 		shares = append(shares, orZero(stolen))
 	}
 	slices.Sort(shares)
-	if len(shares) == 0 || shares[len(shares)/2] <= gateSteal {
+	if len(shares) == 0 || shares[len(shares)/2] <= tailSteal {
 		return 0
 	}
 	return shares[len(shares)/2]

@@ -24,6 +24,7 @@ func TestMarks(t *testing.T) {
 		})).Text)
 	}
 	require.Regexp(t, `(?s)40 k\n.*20 k↓.*p99 6 ms‡.*↓ Throughput fell.*sync flush by 51 %.*‡ Steal time`, with(-51, 0.1, 0.1, 0))
+	require.Contains(t, with(0, 0.03, 0.03, 0.03), "p99 6 ms‡")
 	require.NotRegexp(t, `↓|‡`, with(-20, 0.02, 0.02, 0.02))
 	require.NotRegexp(t, `↓|‡`, with(+60, 0.2, 0, 0))
 }

@@ -12,7 +12,7 @@ import (
 // phaseFloor is the Task.RateFrom of a load on a target that does nothing, and its phase in the progress.
 const phaseFloor = "floor"
 
-// floorRepeats is the number of measurements of an open loop: the median of their p99s survives one stall.
+// floorRepeats is the number of measurements of a floor: their median survives one stall.
 const floorRepeats = 3
 
 // floorTask returns the load of a job for such a target, if their figures compare.
@@ -80,11 +80,7 @@ func (r *matrixRun) measureFloors(ctx context.Context) error {
 
 // measureFloor runs the floorTask of a job, and returns its repeats without their cells.
 func (r *matrixRun) measureFloor(ctx context.Context, j *job, t Task) (floors []results.Floor, _ error) {
-	repeats := 1
-	if t.Part == results.PartOpen {
-		repeats = floorRepeats
-	}
-	for range repeats {
+	for range floorRepeats {
 		t.life = &life{side: j.side} // so that no directory is kept
 		out, err := r.part(ctx, j.rep, t)
 		if err != nil {

@@ -142,9 +142,9 @@ func TestCurvesAndFloors(t *testing.T) {
 			require.EqualValues(t, len(m.opened[i+1][0].bodies), rep.Closed.Verify.ByScan+rep.Open.Verify.ByScan)
 		}
 		floors := run.Manifest.Floors
-		require.Len(t, floors, 1+floorRepeats)
+		require.Len(t, floors, 2*floorRepeats)
 		require.InEpsilon(t, 2000, floors[0].AckedPerS, 0.01)
-		for _, f := range floors[1:] {
+		for _, f := range floors[floorRepeats:] {
 			require.Equal(t, 200.0, f.OfferedPerS)
 			require.InEpsilon(t, 1000, f.Latency.P50, 0.01)
 			require.Len(t, f.Cells, 2)
@@ -171,6 +171,7 @@ func large(t *testing.T) (*memoryLogs, Plan) {
 
 // Proves that many queues are set up once for all rounds, take turns, and that a loss shows in the part that it belongs to.
 func TestLargeCellStays(t *testing.T) {
+	labtest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		m, p := large(t)
 		m.damage = func(k *memoryLog) {

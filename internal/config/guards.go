@@ -61,16 +61,16 @@ type unknownGuard struct {
 var plainSwitch = regexp.MustCompile(`(?i)^(tls|auth|authentication|authorization)[._-]?(enabled?|mode)=(true|false|yes|no|on|off|enforcing)$`)
 
 // reviewGuard rejects g if the server would be more open without it than its user has asked.
-func (v *Values[T]) reviewGuard(r *Review, g unknownGuard) {
+func (v *values) reviewGuard(r *Review, g unknownGuard) {
 	spec := &v.keys.spec
 	var has Protection
 	if spec.Protection != nil {
-		has = spec.Protection(&v.v)
+		has = spec.Protection(v.pointer())
 	}
 	text := ErrUnknownKey.Error()
 	// A key among those of the guards may be any restriction, whatever its value, unless it is a plain switch.
 	harmless := has.Meets(g.Key, g.Value) && (plainSwitch.MatchString(g.Key+"="+g.Value) || g.near == "" && !spec.Guards(g.Key))
-	switch now, _ := v.Text(g.near); {
+	switch now, _ := v.text(g.near); {
 	case g.near != "":
 		text += ", did you mean " + g.near + "?"
 		harmless = harmless || strings.EqualFold(now, g.Value)

@@ -32,29 +32,21 @@ type Inert struct {
 	Keys []string
 }
 
-// Spec describes what the tags of T's fields cannot express.
-type Spec[T any] struct {
-	Aliases []Alias
-	Inert   []Inert
-	// Complete fills in what depends on other values and reviews the whole. It is called for every
-	// new set of values, with fields that it filled before in an update. It may be nil.
-	Complete func(v *T, r *Review)
-	// Guards selects the keys that protect something. An unknown key is an error if Guards selects it, or selects the
-	// known key that is most like it, unless ignoring it is harmless.
-	Guards func(key string) bool
-	// Protection returns that of a configuration. An unknown key that asks for no more is harmless. It may be nil.
-	Protection func(v *T) Protection
-	// Denied lists keys that must not be changed at run time, regardless of their tag.
-	Denied func(v *T) []string
-	// Choices replaces the tag oneof for keys whose values another package defines.
-	Choices map[string][]string
-	// Rules documents the checks of Complete, by key. It enforces nothing.
-	Rules map[string]Rule
+// spec is a [Spec] whose functions take the pointer to the struct as any.
+type spec struct {
+	Aliases    []Alias
+	Inert      []Inert
+	Complete   func(v any, r *Review)
+	Guards     func(key string) bool
+	Protection func(v any) Protection
+	Denied     func(v any) []string
+	Choices    map[string][]string
+	Rules      map[string]Rule
 }
 
-// Keys is the table of the keys of T. It does not change and may be shared.
-type Keys[T any] struct {
-	spec   Spec[T]
+// table implements [Keys].
+type table struct {
+	spec   spec
 	keys   []*key // in the order of the fields
 	byName map[string]*key
 	alias  map[string]Alias
@@ -81,27 +73,14 @@ var (
 	units        = map[string]time.Duration{"ms": time.Millisecond, "s": time.Second, "h": time.Hour}
 )
 
-// KeysOf makes the table for a struct whose fields have tags such as
-//
-//	ListenPort int           `prop:"listenPort,important,min=1,max=65535"`
-//	Reserved   time.Duration `prop:"fileReservedTime,unit=h,live"`
-//	Role       string        `prop:"brokerRole,oneof=MASTER|SLAVE"`
-//
-// Fields without the tag are not settings. Types are string, bool, int, int64, [Size],
-// time.Duration (whose unit is ms, s or h) and []string (separated by ;). A number ranges from min to
-// max: without both it is 0 or more; without max there is no upper limit. important keys are printed
-// by -m, live ones may be changed at run time, the values of secret ones appear in no output and no message,
-// nor does the user of a url.
-// With clamp=10..95, a valid number outside these limits counts as the nearer one, with a notice.
-// It panics if the tags or spec contradict themselves.
-func KeysOf[T any](spec Spec[T]) *Keys[T] {
-	k := &Keys[T]{
+func newTable(of reflect.Type, spec spec) *table {
+	k := &table{
 		spec:   spec,
 		byName: map[string]*key{},
 		alias:  map[string]Alias{},
 		inert:  map[string]string{},
 	}
-	for _, f := range reflect.VisibleFields(reflect.TypeFor[T]()) {
+	for _, f := range reflect.VisibleFields(of) {
 		tag, ok := f.Tag.Lookup("prop")
 		if !ok {
 			continue
@@ -133,8 +112,7 @@ func KeysOf[T any](spec Spec[T]) *Keys[T] {
 	return k
 }
 
-// Names lists the keys in the order of the fields.
-func (k *Keys[T]) Names() []string {
+func (k *table) names() []string {
 	names := make([]string, len(k.keys))
 	for i, e := range k.keys {
 		names[i] = e.name
@@ -142,7 +120,7 @@ func (k *Keys[T]) Names() []string {
 	return names
 }
 
-func (k *Keys[T]) known(name string) bool {
+func (k *table) known(name string) bool {
 	_, isAlias := k.alias[name]
 	_, isInert := k.inert[name]
 	return k.byName[name] != nil || isAlias || isInert
@@ -395,7 +373,7 @@ func quoteOf(r rune) rune {
 }
 
 // nearest returns the known name that differs least from name, or "" if none is close.
-func (k *Keys[T]) nearest(name string) string {
+func (k *table) nearest(name string) string {
 	var known []string
 	for _, e := range k.keys {
 		known = append(known, e.name)

@@ -49,11 +49,8 @@ type Known struct {
 	Inert      string // why it changes nothing, "" if it does
 }
 
-// Known lists all keys: those with an effect in the order of the fields, then other names of them, then
-// the inert ones.
-func (k *Keys[T]) Known(defaults T) []Known {
+func (k *table) document(fields reflect.Value) []Known {
 	var all []Known
-	fields := reflect.ValueOf(defaults)
 	for _, e := range k.keys {
 		all = append(all, e.document(fields.FieldByIndex(e.index), k.spec.Rules[e.name]))
 	}

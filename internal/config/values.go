@@ -174,25 +174,20 @@ func (c Change) String() string {
 	return fmt.Sprintf("%s: %q → %q", c.Key, c.Old, c.New)
 }
 
-// Values are the values of all keys of T, each with its origin. They do not change, so that any
-// number of goroutines may read them; [Values.Update] makes new ones.
-type Values[T any] struct {
-	keys *Keys[T]
-	v    T
-	from map[string]Origin
-	java map[string]string // Setting.Java of the keys that have one
+// values implements [Values].
+type values struct {
+	keys   *table
+	fields reflect.Value // the struct, addressable
+	from   map[string]Origin
+	java   map[string]string // Setting.Java of the keys that have one
 	// strange is why a file cannot be the configuration of this program, nil if it may be.
 	strange error
 }
 
-// Understood returns an error if a layer had settings and none of their keys is known: the values are then defaults.
-func (v *Values[T]) Understood() error { return v.strange }
+// pointer returns the address of the struct.
+func (v *values) pointer() any { return v.fields.Addr().Interface() }
 
-// Get is the struct. It must not be changed.
-func (v *Values[T]) Get() *T { return &v.v }
-
-// Origin returns the source of the value of key, "" for an unknown key.
-func (v *Values[T]) Origin(key string) Origin {
+func (v *values) origin(key string) Origin {
 	switch from, ok := v.from[key]; {
 	case ok:
 		return from
@@ -202,8 +197,7 @@ func (v *Values[T]) Origin(key string) Origin {
 	return ""
 }
 
-// Text returns the value of key as it is written in a file. The value of a secret key is hidden.
-func (v *Values[T]) Text(key string) (text string, ok bool) {
+func (v *values) text(key string) (text string, ok bool) {
 	e := v.keys.byName[key]
 	if e == nil {
 		return "", false
@@ -211,26 +205,20 @@ func (v *Values[T]) Text(key string) (text string, ok bool) {
 	return e.show(e.text(v.field(e))), true
 }
 
-func (v *Values[T]) field(e *key) reflect.Value {
-	return reflect.ValueOf(&v.v).Elem().FieldByIndex(e.index)
+func (v *values) field(e *key) reflect.Value {
+	return v.fields.FieldByIndex(e.index)
 }
 
-// Load puts layers over defaults, later ones over earlier ones. In a layer the last of two settings of one key counts.
-// With strict every unknown key is an error; without, only those that [Spec.Guards] selects. The error joins a
-// [*ValueError] for everything that is wrong; then there are no Values.
-func (k *Keys[T]) Load(defaults T, strict bool, layers ...[]Setting) (*Values[T], []Notice, error) {
-	v := &Values[T]{
-		keys: k,
-		v:    defaults,
-		from: map[string]Origin{},
-		java: map[string]string{},
-	}
+// load applies layers to v, which has the defaults.
+func (v *values) load(strict bool, layers [][]Setting) ([]Notice, error) {
+	v.from = map[string]Origin{}
+	v.java = map[string]string{}
 	r := &Review{}
 	for _, layer := range layers {
 		here := map[string]Setting{}
 		before := r.unknown
 		for _, s := range layer {
-			k.apply(v, r, s, here, strict)
+			v.keys.apply(v, r, s, here, strict)
 		}
 		if len(layer) > 0 && r.unknown-before == len(layer) {
 			v.strange = fmt.Errorf("%s: %s: unknown key, and so are all others: "+
@@ -244,41 +232,38 @@ func (k *Keys[T]) Load(defaults T, strict bool, layers ...[]Setting) (*Values[T]
 // maxUnknown limits the unknown keys that are reported by name. A file with more is probably the wrong file.
 const maxUnknown = 50
 
-// complete clamps numbers and runs [Spec.Complete] on v. It returns v, or the errors that r has collected.
-func (v *Values[T]) complete(r *Review) (*Values[T], []Notice, error) {
+// complete clamps numbers and runs [Spec.Complete] on v. It returns what r has collected.
+func (v *values) complete(r *Review) ([]Notice, error) {
 	if more := r.unknown - maxUnknown; more > 0 {
 		r.lastUnknown.Text = fmt.Sprintf("unknown key, the last of %d more", more)
 		r.notices = append(r.notices, r.lastUnknown)
 	}
 	for _, e := range v.keys.keys {
 		if text := e.applyClamp(v.field(e)); text != "" {
-			r.notices = append(r.notices, Notice{Key: e.name, Text: text, From: v.Origin(e.name)})
+			r.notices = append(r.notices, Notice{Key: e.name, Text: text, From: v.origin(e.name)})
 		}
 	}
 	if v.keys.spec.Complete != nil {
 		r.text = func(key string) string {
-			text, ok := v.Text(key)
+			text, ok := v.text(key)
 			if !ok {
 				panic("BUG: no key " + key)
 			}
 			return text
 		}
-		r.origin = v.Origin
+		r.origin = v.origin
 		r.java = v.java
 		r.from = v.from
-		v.keys.spec.Complete(&v.v, r)
+		v.keys.spec.Complete(v.pointer(), r)
 	}
 	for _, g := range r.guards {
 		v.reviewGuard(r, g)
 	}
-	if err := errors.Join(r.errs...); err != nil {
-		return nil, r.notices, err
-	}
-	return v, r.notices, nil
+	return r.notices, errors.Join(r.errs...)
 }
 
 // apply applies s. here has the earlier settings of its layer.
-func (k *Keys[T]) apply(v *Values[T], r *Review, s Setting, here map[string]Setting, strict bool) {
+func (k *table) apply(v *values, r *Review, s Setting, here map[string]Setting, strict bool) {
 	note := func(format string, args ...any) {
 		text := fmt.Sprintf(format, args...)
 		r.notices = append(r.notices, Notice{Key: s.Key, Text: text, From: s.From})
@@ -370,22 +355,16 @@ func (k *Keys[T]) apply(v *Values[T], r *Review, s Setting, here map[string]Sett
 	}
 }
 
-// Update makes new values with some keys changed, as one step: if anything is wrong, nothing is
-// changed and the error joins a [*ValueError] for each complaint. Keys that are not live can only be
-// given the value that they have. Update returns the changes for an audit log, and for [Rewrite].
-func (v *Values[T]) Update(settings []Setting) (*Values[T], []Change, []Notice, error) {
+// update applies settings to next, which has the fields of v.
+func (v *values) update(next *values, settings []Setting) ([]Change, []Notice, error) {
 	// next begins without origins, so that next.from lists exactly the keys that the settings touch.
-	next := &Values[T]{
-		keys: v.keys,
-		v:    v.v,
-		from: map[string]Origin{},
-		java: maps.Clone(v.java),
-	}
+	next.from = map[string]Origin{}
+	next.java = maps.Clone(v.java)
 	r := &Review{}
 	here := map[string]Setting{}
 	var denied []string
 	if v.keys.spec.Denied != nil {
-		denied = v.keys.spec.Denied(&v.v)
+		denied = v.keys.spec.Denied(v.pointer())
 	}
 	for _, s := range settings {
 		refuse := func(want string, kind error) {
@@ -423,28 +402,20 @@ func (v *Values[T]) Update(settings []Setting) (*Values[T], []Change, []Notice, 
 	}
 
 	applied := len(r.notices)
-	next, notices, err := next.complete(r)
+	notices, err := next.complete(r)
 	// Notices about other keys were given when those were loaded, and are not repeated.
 	reviewed := slices.DeleteFunc(notices[applied:], func(n Notice) bool {
 		_, ok := here[n.Key]
 		return !ok
 	})
 	notices = append(notices[:applied:applied], reviewed...)
-	if err != nil {
-		return nil, nil, notices, err
-	}
-	return next, changes, notices, nil
+	return changes, notices, err
 }
 
-// Reload takes the live keys of next, which was loaded again from the sources of v. Other keys that differ in next
-// wait for the next start.
-func (v *Values[T]) Reload(next *Values[T]) (now *Values[T], changes, waiting []Change, err error) {
-	now = &Values[T]{
-		keys: v.keys,
-		v:    v.v,
-		from: maps.Clone(v.from),
-		java: next.java,
-	}
+// reload gives now, which has the fields of v, the live keys of next.
+func (v *values) reload(now, next *values) (changes, waiting []Change, err error) {
+	now.from = maps.Clone(v.from)
+	now.java = next.java
 	for _, e := range v.keys.keys {
 		c := Change{
 			Key:    e.name,
@@ -468,33 +439,23 @@ func (v *Values[T]) Reload(next *Values[T]) (now *Values[T], changes, waiting []
 			delete(now.from, e.name)
 		}
 	}
-	now, _, err = now.complete(&Review{}) // the notices were given when next was loaded
-	return now, changes, waiting, err
+	_, err = now.complete(&Review{}) // the notices were given when next was loaded
+	return changes, waiting, err
 }
 
-// Append prints all keys, or the important ones, as a property file in UTF-8, the origin of each in a comment
-// above it.
-func (v *Values[T]) Append(dst []byte, importantOnly bool) []byte {
+func (v *values) appendAll(dst []byte, importantOnly, origins, forPeople bool) []byte {
 	for _, e := range v.keys.keys {
 		if !importantOnly || e.important {
-			dst = v.append(dst, e, true, true)
+			dst = v.append(dst, e, origins, forPeople)
 		}
 	}
 	return dst
 }
 
-// AppendText prints all keys as a property file that Java reads, with their origins if wanted.
-func (v *Values[T]) AppendText(dst []byte, origins bool) []byte {
-	for _, e := range v.keys.keys {
-		dst = v.append(dst, e, origins, false)
-	}
-	return dst
-}
-
-func (v *Values[T]) append(dst []byte, e *key, origin, forPeople bool) []byte {
+func (v *values) append(dst []byte, e *key, origin, forPeople bool) []byte {
 	if origin {
 		dst = append(dst, "# "...)
-		dst = appendEscaped(dst, string(v.Origin(e.name)), "", forPeople)
+		dst = appendEscaped(dst, string(v.origin(e.name)), "", forPeople)
 		dst = append(dst, '\n')
 	}
 	return appendProperty(dst, e.name, e.show(e.text(v.field(e))), forPeople)

@@ -96,7 +96,7 @@ type ConsumerManager struct {
 	log    *slog.Logger
 	groups *metadata.SubscriptionGroupManager
 
-	table   *shardmap.Map[*ConsumerGroupInfo]
+	table   *shardmap.Map[ConsumerGroupInfo]
 	byTopic shardmap.TopicIndex[string]
 	mu      sync.Mutex                         // changes of members
 	byConn  map[clientConn]map[string]struct{} // the groups of each connection
@@ -113,7 +113,7 @@ func newConsumerManager(o *metadata.ManagerOptions, groups *metadata.Subscriptio
 		clock:   o.Clock,
 		log:     o.Logger,
 		groups:  groups,
-		table:   shardmap.New[*ConsumerGroupInfo](),
+		table:   shardmap.New[ConsumerGroupInfo](),
 		byConn:  map[clientConn]map[string]struct{}{},
 		pending: map[string]struct{}{},
 	}
@@ -431,7 +431,7 @@ func (m *ConsumerManager) Member(group, clientID string) *ClientChannel {
 // GroupsOn lists the groups online that subscribe to a topic.
 func (m *ConsumerManager) GroupsOn(topic string) []string {
 	// Both counters only grow, so their sum changes whenever a group or a subscription does.
-	version := m.table.Stores.Load() + m.saver.Changes.Load()
+	version := m.table.Changes() + m.saver.Changes.Load()
 	groups := m.byTopic.Get(topic, version, func(add func(topic, group string)) {
 		m.table.Each(func(group string, g *ConsumerGroupInfo) bool {
 			for topic := range g.Subscriptions() {

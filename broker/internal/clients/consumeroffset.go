@@ -37,7 +37,7 @@ type ConsumerOffsetManager struct {
 	leads func() bool
 	log   *slog.Logger
 
-	Table   *shardmap.Map[*GroupOffsets] // by topic@group
+	Table   *shardmap.Map[GroupOffsets] // by topic@group
 	byTopic shardmap.TopicIndex[*GroupOffsets]
 	pending atomic.Int64           // resets that no pull has handed out
 	strays  atomic.Bool            // there may be offsets that the leader does not have
@@ -86,7 +86,7 @@ func newConsumerOffsetManager(o *metadata.ManagerOptions) *ConsumerOffsetManager
 		state: o.StateVersion,
 		leads: o.Leads,
 		log:   o.Logger,
-		Table: shardmap.New[*GroupOffsets](),
+		Table: shardmap.New[GroupOffsets](),
 	}
 	m.version = protocol.DataVersion{Timestamp: o.Clock().UnixMilli()}
 	m.Saver = tables.Saver{
@@ -477,7 +477,7 @@ func (m *ConsumerOffsetManager) GroupsOf(topic string) []string {
 			return true
 		})
 	}
-	all := m.byTopic.Get(topic, m.Table.Stores.Load(), index)
+	all := m.byTopic.Get(topic, m.Table.Changes(), index)
 
 	var out []string
 	for _, g := range all {

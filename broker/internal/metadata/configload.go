@@ -8,7 +8,7 @@ import (
 	"rmq/remoting/protocol"
 )
 
-// LoadRows fills an empty table from a file that addRows has written, and returns the file without its rows. It
+// LoadRows fills an empty table from a file that sortedRows.addTo has written, and returns the file without its rows. It
 // returns a file in any other form unchanged.
 //
 // Most rows of a large table differ only in their names. Each distinct text is decoded once, so that 100,000 topics do
@@ -47,47 +47,56 @@ func (t *configTable[C]) LoadRows(doc []byte) (rest []byte) {
 			}
 		}
 	})
-	t.sorted = rows
+	t.sorted = make(sortedRows, len(rows))
+	for i, r := range rows {
+		t.sorted[i] = &r.rowText
+	}
 	return slices.Concat(head, begin, end[1:], tail)
 }
 
-// parseRow parses a line that tables.TableFile.Add has written, and returns nil for any other line. alike caches the decoded
-// configurations. The name occurs twice in a line:
+// splitRow divides a line that tables.TableFile.Add has written; name is "" for any other line. It occurs twice in a line:
 //
 //	"orders":{...,"topicName":"orders",...},
 //	 name    text              ^at
-func (t *configTable[C]) parseRow(line []byte, alike map[string]*C) *configRow[C] {
+func splitRow(line []byte) (_ string, text []byte, at int) {
 	line = bytes.TrimSuffix(line, []byte{'\n'})
 	line = bytes.TrimSuffix(line, []byte{','})
 	line, quoted := bytes.CutPrefix(line, []byte("\t\t\""))
 	name, text, found := bytes.Cut(line, []byte("\":"))
 	if !quoted || !found {
-		return nil
+		return "", nil, 0
 	}
 	escaped := bytes.IndexByte(name, '\\') >= 0
 	if len(name) == 0 || escaped {
-		return nil
+		return "", nil, 0
 	}
-	r := &configRow[C]{Name: string(name), text: text}
 
 	// Find the name in the text. The pattern includes the closing quote.
 	var buf [512]byte
 	const field = `Name":"` // topicName or groupName
 	pattern := append(buf[:0], field...)
 	pattern = append(pattern, line[:len(name)+1]...)
-	at := bytes.Index(text, pattern)
-	if at < 0 {
+	if at = bytes.Index(text, pattern); at < 0 {
+		return "", nil, 0
+	}
+	return string(name), text, at + len(field)
+}
+
+// parseRow returns the row of a line that splitRow accepts, or nil. alike caches the decoded configurations.
+func (t *configTable[C]) parseRow(line []byte, alike map[string]*C) *configRow[C] {
+	name, text, at := splitRow(line)
+	if name == "" {
 		return nil
 	}
-	at += len(field)
 
 	// Rows that differ only in their names have the same key, and share one decoding.
+	var buf [512]byte
 	key := append(buf[:0], text[:at]...)
 	key = append(key, text[at+len(name):]...)
 	c := alike[string(key)]
 	if c == nil {
 		c = new(C)
-		if protocol.DecodeBody(text, c) != nil || *t.nameOf(c) != r.Name {
+		if protocol.DecodeBody(text, c) != nil || *t.nameOf(c) != name {
 			return nil
 		}
 		// The row keeps text as its encoding, so text must be exactly what this release would write.
@@ -97,7 +106,7 @@ func (t *configTable[C]) parseRow(line []byte, alike map[string]*C) *configRow[C
 		alike[strings.Clone(string(key))] = c
 	}
 
-	r.Config = *c
-	*t.nameOf(&r.Config) = r.Name
+	r := newRow(name, c, text)
+	*t.nameOf(&r.Config) = name
 	return r
 }

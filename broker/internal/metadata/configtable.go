@@ -3,8 +3,6 @@ package metadata
 import (
 	"log/slog"
 	"maps"
-	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,18 +25,17 @@ type configTable[C any] struct {
 	part   string           // the name of the table in its file
 	nameOf func(*C) *string // returns the name field of a configuration
 
-	rows    *shardmap.Map[*configRow[C]]
+	rows    *shardmap.Map[configRow[C]]
 	Mu      sync.Mutex // serializes changes; guards sorted and version
-	sorted  []*configRow[C]
+	sorted  sortedRows
 	version protocol.DataVersion
 	Saver   tables.Saver
 }
 
 // configRow is one configuration, and its text in the file.
 type configRow[C any] struct {
-	Name   string
+	rowText
 	Config C
-	text   []byte
 	sent   atomic.Pointer[stats.TopicStats] // a topic's statistics, to save a send the lookup; nil before the first send
 }
 
@@ -58,7 +55,7 @@ func (t *configTable[C]) begin(
 	t.log = o.Logger
 	t.part = part
 	t.nameOf = nameOf
-	t.rows = shardmap.New[*configRow[C]]()
+	t.rows = shardmap.New[configRow[C]]()
 	t.version = protocol.DataVersion{Timestamp: o.Clock().UnixMilli()}
 	t.Saver = tables.Saver{
 		Log:    o.Meta,
@@ -103,11 +100,13 @@ func (t *configTable[C]) DataVersion() protocol.DataVersion {
 
 // row returns a new row with a copy of c. It does not add the row to the table.
 func (t *configTable[C]) row(c *C) *configRow[C] {
-	return &configRow[C]{
-		Name:   *t.nameOf(c),
-		Config: *c,
-		text:   protocol.EncodeBody(c),
-	}
+	return newRow(*t.nameOf(c), c, protocol.EncodeBody(c))
+}
+
+func newRow[C any](name string, c *C, text []byte) *configRow[C] {
+	r := &configRow[C]{Config: *c}
+	r.rowText = rowText{Name: name, text: text, config: &r.Config}
+	return r
 }
 
 // has reports whether the table has exactly this row.
@@ -120,16 +119,9 @@ func (t *configTable[C]) has(r *configRow[C]) bool {
 func (t *configTable[C]) all() []*C {
 	all := make([]*C, len(t.sorted))
 	for i, r := range t.sorted {
-		all[i] = &r.Config
+		all[i] = r.config.(*C)
 	}
 	return all
-}
-
-// search returns the index of name in t.sorted, or the index at which to insert it, and whether it is there.
-func (t *configTable[C]) search(name string) (int, bool) {
-	return slices.BinarySearchFunc(t.sorted, name, func(r *configRow[C], name string) int {
-		return strings.Compare(r.Name, name)
-	})
 }
 
 // next gives the table its next version.
@@ -143,11 +135,7 @@ func (t *configTable[C]) apply(c *C) {
 	t.rows.Update(r.Name, func(*configRow[C], bool) (*configRow[C], bool) {
 		return r, true
 	})
-	if i, found := t.search(r.Name); found {
-		t.sorted[i] = r
-	} else {
-		t.sorted = slices.Insert(t.sorted, i, r)
-	}
+	t.sorted = t.sorted.with(&r.rowText)
 	t.next()
 	t.Saver.ChangedEntry(t.version, t.part, r.Name, r.text)
 }
@@ -189,8 +177,7 @@ func (t *configTable[C]) changeAll(configs []*C) (changed []*C) {
 func (t *configTable[C]) remove(name string) bool {
 	had := t.rows.Remove(name)
 	if had {
-		i, _ := t.search(name)
-		t.sorted = slices.Delete(t.sorted, i, i+1)
+		t.sorted = t.sorted.without(name)
 	}
 	return had
 }
@@ -198,8 +185,8 @@ func (t *configTable[C]) remove(name string) bool {
 // removeFunc takes the matching configurations out, and reports whether there were any.
 func (t *configTable[C]) removeFunc(match func(c *C) bool) bool {
 	before := len(t.sorted)
-	t.sorted = slices.DeleteFunc(t.sorted, func(r *configRow[C]) bool {
-		return match(&r.Config) && t.rows.Remove(r.Name)
+	t.sorted = t.sorted.withoutFunc(func(r *rowText) bool {
+		return match(r.config.(*C)) && t.rows.Remove(r.Name)
 	})
 	return len(t.sorted) < before
 }
@@ -240,13 +227,11 @@ func (t *configTable[C]) putRows(rows map[string]*configRow[C]) {
 		return
 	}
 	t.rows.PutAll(maps.All(rows))
-	t.sorted = slices.DeleteFunc(t.sorted, func(r *configRow[C]) bool {
-		return rows[r.Name] != nil
-	})
-	t.sorted = slices.AppendSeq(t.sorted, maps.Values(rows))
-	slices.SortFunc(t.sorted, func(a, b *configRow[C]) int {
-		return strings.Compare(a.Name, b.Name)
-	})
+	texts := make(map[string]*rowText, len(rows))
+	for name, r := range rows {
+		texts[name] = &r.rowText
+	}
+	t.sorted = t.sorted.withAll(texts)
 }
 
 // replace replaces the table with the one that another node has saved, and reports whether it has changed.
@@ -257,26 +242,6 @@ func (t *configTable[C]) replace(configs map[string]*C, version protocol.DataVer
 	changed = t.PutAll(configs) || changed || t.version != version
 	t.version = version
 	return changed
-}
-
-// appendRows appends the configurations t.sorted[from:to] as members of a JSON object.
-func (t *configTable[C]) appendRows(dst []byte, from, to int) []byte {
-	for i, r := range t.sorted[from:to] {
-		if i > 0 {
-			dst = append(dst, ',')
-		}
-		dst = tables.AppendJSONString(dst, r.Name)
-		dst = append(dst, ':')
-		dst = append(dst, r.text...)
-	}
-	return dst
-}
-
-// addRows adds all configurations to a file, one a line.
-func (t *configTable[C]) addRows(f *tables.TableFile) {
-	for _, r := range t.sorted {
-		f.Add(r.Name, r.text)
-	}
 }
 
 // Stats returns the statistics of the topic in a row, in which it caches them.

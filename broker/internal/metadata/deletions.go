@@ -115,7 +115,7 @@ func (d *deletions) encode() []byte {
 	d.Mu.Lock()
 	defer d.Mu.Unlock()
 	f := tables.NewTableFile(d.version, deletionsTable, 96*len(d.sorted))
-	d.addRows(f)
+	d.sorted.addTo(f)
 	return f.End()
 }
 

@@ -14,8 +14,8 @@
 //		a broker that has left the routes of producers
 //	suspension
 //		a time in which the node serves no clients
-//	configtable configload
-//		the table under topics and consumer groups; reading its file
+//	configtable sortedrows configload
+//		the table under topics and consumer groups; its order; reading its file
 //	deletions retention quotas
 //		the table of deleted topics; the retention of each topic; the quotas that attributes set
 package metadata

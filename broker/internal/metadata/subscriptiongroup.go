@@ -241,7 +241,7 @@ func (m *SubscriptionGroupManager) AppendTable(dst []byte, cut func(total int) (
 	dst = append(dst, `,"forbiddenTable":`...)
 	dst = protocol.AppendBody(dst, *m.forbidden.Load())
 	dst = append(dst, `,"subscriptionGroupTable":{`...)
-	dst = m.appendRows(dst, from, to)
+	dst = m.sorted[from:to].appendJSON(dst)
 	return append(dst, "}}"...), len(m.sorted)
 }
 
@@ -258,6 +258,6 @@ func (m *SubscriptionGroupManager) encode() []byte {
 	f.EndTable()
 
 	f.Table(groupsTable)
-	m.addRows(f)
+	m.sorted.addTo(f)
 	return f.End()
 }

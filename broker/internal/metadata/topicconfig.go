@@ -498,7 +498,7 @@ func (m *TopicConfigManager) AppendTable(dst []byte, cut func(total int) (from, 
 	dst = append(dst, `,"mappingDataVersion":`...)
 	dst = append(dst, version...)
 	dst = append(dst, `,"topicConfigTable":{`...)
-	dst = m.appendRows(dst, from, to)
+	dst = m.sorted[from:to].appendJSON(dst)
 	return append(dst, `},"topicQueueMappingDetailMap":{},"topicQueueMappingInfoMap":{}}`...), len(m.sorted)
 }
 
@@ -507,6 +507,6 @@ func (m *TopicConfigManager) Encode() []byte {
 	m.Mu.Lock()
 	defer m.Mu.Unlock()
 	f := tables.NewTableFile(m.version, topicsTable, 256*len(m.sorted))
-	m.addRows(f)
+	m.sorted.addTo(f)
 	return f.End()
 }

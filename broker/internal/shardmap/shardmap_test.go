@@ -15,7 +15,7 @@ func TestShardMapIsAMap(t *testing.T) {
 	const seed = 27
 	t.Log("seed", seed)
 	r := rand.New(rand.NewPCG(seed, 0))
-	table, model := New[int](), map[string]int{}
+	table, model := New[int](), map[string]*int{}
 	key := func() string { return strconv.Itoa(r.IntN(3000)) } // several in each shard
 	for step := range 20_000 {
 		k := key()
@@ -25,17 +25,17 @@ func TestShardMapIsAMap(t *testing.T) {
 			delete(model, k)
 			require.Equal(t, had, table.Remove(k))
 		case 3:
-			some := map[string]int{k: step, key(): step}
+			some := map[string]*int{k: &step, key(): &step}
 			maps.Copy(model, some)
 			table.PutAll(maps.All(some))
 		default:
-			table.Update(k, func(old int, ok bool) (int, bool) {
+			table.Update(k, func(old *int, ok bool) (*int, bool) {
 				want, had := model[k]
 				require.Equal(t, had, ok)
 				require.Equal(t, want, old)
-				return step, true
+				return &step, true
 			})
-			model[k] = step
+			model[k] = &step
 		}
 		k = key()
 		want, had := model[k]
@@ -43,8 +43,8 @@ func TestShardMapIsAMap(t *testing.T) {
 		require.Equal(t, had, ok)
 		require.Equal(t, want, got)
 	}
-	all := map[string]int{}
-	table.Each(func(k string, v int) bool {
+	all := map[string]*int{}
+	table.Each(func(k string, v *int) bool {
 		all[k] = v
 		return true
 	})
@@ -61,18 +61,18 @@ func TestShardMapGrows(t *testing.T) {
 		wg.Go(func() {
 			for i := range each {
 				n, earlier := w*each+i, w*each+i/2
-				table.GetOrMake(strconv.Itoa(n), func() int { return n })
-				if got, ok := table.Get(strconv.Itoa(earlier)); !ok || got != earlier {
-					t.Errorf("key %d: %d, %v", earlier, got, ok)
+				table.GetOrMake(strconv.Itoa(n), func() *int { return &n })
+				if got, ok := table.Get(strconv.Itoa(earlier)); !ok || *got != earlier {
+					t.Errorf("key %d: %v, %v", earlier, got, ok)
 					return
 				}
 			}
 		})
 	}
 	wg.Wait()
-	require.Len(t, *table.shards.Load(), firstShards*shardGrowth)
+	require.Len(t, *table.p.shards.Load(), firstShards*shardGrowth)
 	seen := 0
-	table.Each(func(string, int) bool {
+	table.Each(func(string, *int) bool {
 		seen++
 		return true
 	})

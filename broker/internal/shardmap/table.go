@@ -1,24 +1,27 @@
 package shardmap
 
-import "math/bits"
+import (
+	"math/bits"
+	"unsafe"
+)
 
 // table is the content of a shard, with open addressing. A Go map would hash the key again, and follow three more pointers,
 // each of which misses the processor's cache on a broker with thousands of topics. nil is an empty table.
-type table[V any] struct {
-	slots []entry[V] // at least one is unused
+type table struct {
+	slots []entry // at least one is unused
 	used  int
 }
 
-type entry[V any] struct {
+type entry struct {
 	hash uint64 // has inUse set
 	key  string
-	v    V
+	v    unsafe.Pointer
 }
 
 const inUse = 1 << 31 // above the bits that select the shard, and below those that select the slot
 
 // slotOf returns the slot that has the key, or else the one that would take it.
-func slotOf[V any, K string | []byte](t *table[V], hash uint64, key K) *entry[V] {
+func slotOf[K string | []byte](t *table, hash uint64, key K) *entry {
 	hash |= inUse
 	i, _ := bits.Mul64(hash, uint64(len(t.slots)))
 	for {
@@ -31,17 +34,17 @@ func slotOf[V any, K string | []byte](t *table[V], hash uint64, key K) *entry[V]
 	}
 }
 
-func find[V any, K string | []byte](t *table[V], hash uint64, key K) (v V, ok bool) {
+func find[K string | []byte](t *table, hash uint64, key K) (v unsafe.Pointer, ok bool) {
 	if t == nil {
-		return v, false
+		return nil, false
 	}
 	e := slotOf(t, hash, key)
 	return e.v, e.hash != 0
 }
 
 // newTable returns a table of the entries. Of two with one key the later one counts.
-func newTable[V any](entries []entry[V]) *table[V] {
-	t := &table[V]{slots: make([]entry[V], len(entries)*3/2+1)}
+func newTable(entries []entry) *table {
+	t := &table{slots: make([]entry, len(entries)*3/2+1)}
 	for _, e := range entries {
 		slot := slotOf(t, e.hash, e.key)
 		if slot.hash == 0 {
@@ -53,7 +56,7 @@ func newTable[V any](entries []entry[V]) *table[V] {
 	return t
 }
 
-func (t *table[V]) len() int {
+func (t *table) len() int {
 	if t == nil {
 		return 0
 	}
@@ -61,7 +64,7 @@ func (t *table[V]) len() int {
 }
 
 // all is an iterator over the entries.
-func (t *table[V]) all(yield func(entry[V]) bool) {
+func (t *table) all(yield func(entry) bool) {
 	if t == nil {
 		return
 	}

@@ -23,10 +23,10 @@ type BrokerStats struct {
 	Boot time.Time
 
 	clock  func() time.Time
-	Topics *shardmap.Map[*TopicStats]
-	Groups *shardmap.Map[*GroupStats] // by topic@group
-	Put    Meter                      // BROKER_PUT_NUMS
-	Get    Meter                      // BROKER_GET_NUMS
+	Topics *shardmap.Map[TopicStats]
+	Groups *shardmap.Map[GroupStats] // by topic@group
+	Put    Meter                     // BROKER_PUT_NUMS
+	Get    Meter                     // BROKER_GET_NUMS
 
 	found       atomic.Int64 // pulls that found messages
 	miss        atomic.Int64 // pulls that found none
@@ -67,8 +67,8 @@ func New(clock func() time.Time) *BrokerStats {
 	s := &BrokerStats{
 		Boot:     now,
 		clock:    clock,
-		Topics:   shardmap.New[*TopicStats](),
-		Groups:   shardmap.New[*GroupStats](),
+		Topics:   shardmap.New[TopicStats](),
+		Groups:   shardmap.New[GroupStats](),
 		day:      now.YearDay(),
 		SendTook: NewHistogram(RPCBounds),
 		PullTook: NewHistogram(RPCBounds),

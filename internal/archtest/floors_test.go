@@ -47,7 +47,7 @@ var floors = map[string]int{
 // before it. A package that is not listed comes after them all: it needs a place once another one imports it. None can
 // hold the Broker, which imports them.
 var brokerOrder = strings.Fields(`
-	reject names fair shardmap stats conf node metrics rpc longpoll feature
+	reject names fair shardmap stats conf resend revive node metrics rpc longpoll feature
 	tables metadata register clients clocks delay pull receive produce progress reconfig tiering storage slave admin monitor convert restore`)
 
 // engineOrder is the same for engine/internal, so that no part can know the Store.

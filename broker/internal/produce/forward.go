@@ -11,6 +11,7 @@ import (
 
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
+	"rmq/broker/internal/resend"
 	"rmq/broker/internal/rpc"
 	"rmq/internal/run"
 	"rmq/remoting"
@@ -31,9 +32,9 @@ type forwarder struct {
 	passed atomic.Int64  // forwarded sends, for metrics
 	Parked atomic.Int64  // connections whose sends wait for a leader
 	news   chan struct{} // wakes reachLeader when the leader changes or is lost
-	freeze freezeWatch
+	freeze resend.FreezeWatch
 
-	rejections rejections
+	rejections resend.Rejections
 
 	Mu      sync.Mutex
 	Since   time.Time // when the first send began to wait for a leader; zero while none waits
@@ -348,7 +349,7 @@ func (f *forwarder) follow(st replication.Status) {
 	defer f.Mu.Unlock()
 	if f.led || st.Client != "" {
 		f.Since = time.Time{}
-		f.rejections.end()
+		f.rejections.End()
 	}
 	f.led = st.Client != ""
 }
@@ -486,7 +487,7 @@ func (s *forwardedSend) answered(call *remoting.Call) {
 		resp.Serialize = ser
 		switch code := protocol.ResponseCode(resp.Code); {
 		case code.Stored():
-			s.f.rejections.end()
+			s.f.rejections.End()
 			resp.Add(protocol.ExtLeaderAddr, link.addr) // clients may send there directly
 		case code == protocol.ResponseServiceNotAvailable && strings.HasPrefix(string(resp.Remark), reject.NotAvailable):
 			s.f.leave(link)

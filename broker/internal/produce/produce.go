@@ -162,7 +162,7 @@ func (svc *Service) Load() error {
 // Serve implements [feature.Feature].
 func (svc *Service) Serve(g *run.Group) {
 	g.Go("reach the leader", svc.Forwarder.reachLeader)
-	g.Go("notice freezes", svc.Forwarder.freeze.run)
+	g.Go("notice freezes", svc.Forwarder.watchFreezes)
 }
 
 // SetMaster implements [feature.Feature].

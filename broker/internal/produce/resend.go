@@ -1,9 +1,6 @@
 package produce
 
 import (
-	"sync/atomic"
-	"time"
-
 	"rmq/broker/internal/rpc"
 	"rmq/remoting/protocol"
 )
@@ -26,7 +23,7 @@ func (s *forwardedSend) keep(req *protocol.Command) {
 // resend parks a send that the leader has not stored, and reports whether it did.
 func (s *forwardedSend) resend() bool {
 	const lengthBytes = 4
-	if len(s.frame) == 0 || !s.f.rejections.mayRetry(clock()) {
+	if len(s.frame) == 0 || !s.f.rejections.MayRetry(clock(), rpc.LeaderWait) {
 		return false
 	}
 	var req protocol.Command
@@ -36,28 +33,4 @@ func (s *forwardedSend) resend() bool {
 	s.cs.Mu.Lock()
 	s.cs.parkAndUnlock(&req)
 	return true
-}
-
-// rejections is a run of forwarded sends that leaders have rejected.
-type rejections struct {
-	since atomic.Int64 // by [clock]; 0: the last send was stored
-	last  atomic.Int64
-}
-
-// mayRetry adds a rejection, and reports whether the run is still as short as a change of leader.
-func (r *rejections) mayRetry(now time.Duration) bool {
-	// A run may end without a stored send, for instance because this node leads.
-	last := time.Duration(r.last.Swap(int64(now)))
-	since := time.Duration(r.since.Load())
-	if since == 0 || now-last > rpc.LeaderWait {
-		r.since.Store(int64(now))
-		return true
-	}
-	return now-since < rpc.LeaderWait
-}
-
-func (r *rejections) end() {
-	if r.since.Load() != 0 {
-		r.since.Store(0)
-	}
 }

@@ -8,6 +8,6 @@
 //		pops, long polling, acknowledgements, assignments, dead letters
 //	lite*
 //		lite topics: indexes, subscriptions, delivery, tools
-//	inherit revive
-//		the messages that pop consumers of Apache's broker have not finished; its checkpoints
+//	inherit
+//		the messages that pop consumers of Apache's broker have not finished
 package receive

@@ -14,12 +14,19 @@ import (
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
+	"rmq/broker/internal/revive"
 	"rmq/broker/pop"
 	"rmq/internal/run"
 	"rmq/message"
 )
 
-// Inheritance is one search for the messages that pop consumers of Apache's broker have not finished, see revive.go.
+// groupQueue is a queue as one group consumes it.
+type groupQueue struct {
+	group, topic string
+	id           int32
+}
+
+// Inheritance is one search for the messages that pop consumers of Apache's broker have not finished, see package revive.
 // They become open messages of their own queues, as if this broker had delivered them.
 //
 // Groups that consume in order need nothing: Apache moves their offsets only with an acknowledgement.
@@ -71,8 +78,8 @@ func (h *Inheritance) run(ctx context.Context) error {
 	svc := h.Svc
 
 	// The timer moves records into the revive topic meanwhile, so that topic is read second.
-	log := reviveLog{}
-	fromApache, err := svc.delay.Timer.Inherited(ctx, log.add)
+	log := revive.Log{}
+	fromApache, err := svc.delay.Timer.Inherited(ctx, log.Add)
 	if err != nil {
 		return err
 	}
@@ -90,8 +97,8 @@ func (h *Inheritance) run(ctx context.Context) error {
 			return err
 		}
 	}
-	for q, offsets := range log.open() {
-		if err := h.addInFlight(ctx, q, offsets); err != nil {
+	for q, offsets := range log.Open() {
+		if err := h.addInFlight(ctx, groupQueue{q.Group, q.Topic, q.ID}, offsets); err != nil {
 			return err
 		}
 	}
@@ -132,7 +139,7 @@ func (h *Inheritance) with(q groupQueue, offset int64, f func(r *message.Record)
 
 // readRevive adds the records that Apache's broker has not handled to log. Unless that broker has run last, the records
 // that our own timer has delivered do not count: they were found while they waited.
-func (h *Inheritance) readRevive(ctx context.Context, topic string, queues int32, log reviveLog, fromApache bool) error {
+func (h *Inheritance) readRevive(ctx context.Context, topic string, queues int32, log revive.Log, fromApache bool) error {
 	for id := range queues {
 		q := groupQueue{names.ReviveGroup, topic, id}
 		from := int64(0)
@@ -141,7 +148,7 @@ func (h *Inheritance) readRevive(ctx context.Context, topic string, queues int32
 		}
 		end, err := h.each(ctx, q, from, func(r *message.Record) error {
 			if fromApache || r.PreparedTransactionOffset == 0 {
-				log.add(r)
+				log.Add(r)
 			}
 			return nil
 		})

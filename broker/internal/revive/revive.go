@@ -1,4 +1,5 @@
-package receive
+// Package revive reads the log in which Apache's broker records the deliveries to pop consumers and their acknowledgements.
+package revive
 
 import (
 	"bytes"
@@ -9,8 +10,11 @@ import (
 	"rmq/message"
 )
 
-// reviveBody is the body of a checkpoint, an acknowledgement, or a batch of them.
-type reviveBody struct {
+// maxCount is the number of bits in [body.Acked].
+const maxCount = 32
+
+// body is the body of a checkpoint, an acknowledgement, or a batch of them.
+type body struct {
 	Group   string `json:"c"`
 	Topic   string `json:"t"`
 	Queue   int32  `json:"q"`
@@ -25,40 +29,40 @@ type reviveBody struct {
 	Offsets []int64 `json:"aol"` // of a batch
 }
 
-// groupQueue is a queue as one group consumes it.
-type groupQueue struct {
-	group, topic string
-	id           int32
+// Queue is a queue as one group consumes it.
+type Queue struct {
+	Group, Topic string
+	ID           int32
 }
 
-// apacheDelivery is one delivery of one message.
-type apacheDelivery struct {
-	groupQueue
+// delivery is one delivery of one message.
+type delivery struct {
+	Queue
 	offset  int64
 	popTime int64
 }
 
-// reviveLog matches checkpoints with acknowledgements, in any order. A delivery is true once it is acknowledged.
-type reviveLog map[apacheDelivery]bool
+// Log matches checkpoints with acknowledgements, in any order. A delivery is true once it is acknowledged.
+type Log map[delivery]bool
 
-// add takes a record of the revive topic, or one that waits for it. It ignores any other.
-func (l reviveLog) add(r *message.Record) {
+// Add takes a record of the revive topic, or one that waits for it. It ignores any other.
+func (l Log) Add(r *message.Record) {
 	topic := r.Topic
 	if string(topic) == message.TopicTimer {
 		topic = r.Properties.Get(message.PropRealTopic)
 	}
-	var body reviveBody
+	var body body
 	if !bytes.HasPrefix(topic, []byte(names.ReviveTopicPrefix)) || json.Unmarshal(r.Body, &body) != nil {
 		return
 	}
 	note := func(offset int64, acked bool) {
-		d := apacheDelivery{groupQueue{body.Group, body.Topic, body.Queue}, offset, body.PopTime}
+		d := delivery{Queue{body.Group, body.Topic, body.Queue}, offset, body.PopTime}
 		l[d] = l[d] || acked
 	}
 
 	switch string(r.Properties.Get(message.PropTags)) {
 	case "ck":
-		for i := range min(int(body.Count), maxPop) {
+		for i := range min(int(body.Count), maxCount) {
 			distance := int64(i)
 			if i < len(body.Distance) {
 				distance = body.Distance[i]
@@ -74,12 +78,12 @@ func (l reviveLog) add(r *message.Record) {
 	}
 }
 
-// open returns the offsets of the messages with a delivery that is not acknowledged, in order.
-func (l reviveLog) open() map[groupQueue][]int64 {
-	open := map[groupQueue][]int64{}
+// Open returns the offsets of the messages with a delivery that is not acknowledged, in order.
+func (l Log) Open() map[Queue][]int64 {
+	open := map[Queue][]int64{}
 	for d, acked := range l {
 		if !acked {
-			open[d.groupQueue] = append(open[d.groupQueue], d.offset)
+			open[d.Queue] = append(open[d.Queue], d.offset)
 		}
 	}
 	for q, offsets := range open {

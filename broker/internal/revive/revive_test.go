@@ -1,4 +1,4 @@
-package receive
+package revive
 
 import (
 	"testing"
@@ -11,7 +11,7 @@ import (
 
 // Proves that acknowledgements of both forms end a delivery in any order, and only the delivery that they name.
 func TestReviveLog(t *testing.T) {
-	log := reviveLog{}
+	log := Log{}
 	for _, r := range [][2]string{
 		{"ack", `{"ao":10,"c":"g","pt":1,"q":2,"so":10,"t":"T"}`},
 		{"ck", `{"bm":2,"c":"g","d":[0,1,4,5,7,9],"n":6,"pt":1,"q":2,"so":10,"t":"T"}`},
@@ -21,7 +21,7 @@ func TestReviveLog(t *testing.T) {
 		{"ck", `not JSON`},
 	} {
 		tag := message.AppendProperty(message.Properties(nil), message.PropTags, r[0])
-		log.add(&message.Record{Topic: []byte(names.ReviveTopicPrefix + "c"), Properties: tag, Body: []byte(r[1])})
+		log.Add(&message.Record{Topic: []byte(names.ReviveTopicPrefix + "c"), Properties: tag, Body: []byte(r[1])})
 	}
-	require.Equal(t, map[groupQueue][]int64{{"g", "T", 2}: {17, 19}, {"old", "T", 0}: {3, 4}}, log.open())
+	require.Equal(t, map[Queue][]int64{{"g", "T", 2}: {17, 19}, {"old", "T", 0}: {3, 4}}, log.Open())
 }

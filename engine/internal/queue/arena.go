@@ -54,7 +54,7 @@ func classEntries(class int) int {
 }
 
 // entryArena allocates the blocks in which queue entries wait for their file. Block sizes double from 128 bytes, and
-// small blocks are split from larger ones on demand. They are parts of slabs of 1 MiB, which contain no pointers.
+// small blocks are split from larger ones on demand. They are parts of slabs of up to 1 MiB, which contain no pointers.
 // When the last block is freed, the slabs are released if there are more than four.
 //
 // alloc and free may be called at any time; the bytes of a block belong to its queue.
@@ -108,11 +108,15 @@ func (a *entryArena) addSlab() {
 		slabs = append(slabs, *old...)
 	}
 	slab := len(slabs)
-	slabs = append(slabs, make([]byte, slabBytes))
+	size := classBytes(maxBlockClass)
+	length := slabBytes
+	if slab == 0 {
+		length = size // a small store needs no more
+	}
+	slabs = append(slabs, make([]byte, length))
 	a.slabs.Store(&slabs)
 
-	size := classBytes(maxBlockClass)
-	for at := slabBytes - size; at >= 0; at -= size {
+	for at := length - size; at >= 0; at -= size {
 		r := newBlockRef(maxBlockClass, slab, at/blockUnit)
 		a.lists[maxBlockClass] = append(a.lists[maxBlockClass], r)
 	}

@@ -21,6 +21,7 @@ import (
 	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
+	"rmq/internal/virtualtime"
 	"rmq/message"
 )
 
@@ -518,8 +519,7 @@ func completions(t *rapid.T, done chan int64, n int) {
 // full disk too, retention with and without holds, clean reopens, failed syncs of the log and of queue files, kills
 // with and without the queue journal, and power cuts.
 func TestModel(t *testing.T) {
-	t.Parallel()
-	rapid.Check(t, func(t *rapid.T) {
+	virtualtime.Check(t, func(t *rapid.T) {
 		m := drawModelStore(t)
 		m.open(t)
 		t.Cleanup(func() { _ = m.shut() }) // for a run that fails, or that rapid gives up

@@ -52,8 +52,9 @@ func run(m *testing.M, dir *string) (code int, err error) {
 // Eventually polls until ok, on the goroutine of the test, and ends the test after patience.
 func Eventually(t testing.TB, patience time.Duration, what string, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); !ok(); time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
+	// The pauses grow, because a wait for an election would take more CPU than the election.
+	for began := time.Now(); !ok(); time.Sleep(time.Millisecond + min(time.Since(began)/32, 10*time.Millisecond)) {
+		if time.Since(began) > patience {
 			t.Fatalf("after %v still not: %s", patience, what)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 )
 
@@ -150,6 +151,7 @@ func TestTurnsKeepFigures(t *testing.T) {
 
 // A decided side leaves the rounds, the budget ends the others, and a higher one resumes them.
 func TestBudget(t *testing.T) {
+	labtest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		starts := 0
 		m := &machine{opening: func(side int, _ *fakeTarget) error {
@@ -239,6 +241,7 @@ func TestSlowSide(t *testing.T) {
 
 // Sides are measured alone if they work while they wait, share a server, or are to run for long.
 func TestMeasuredAlone(t *testing.T) {
+	labtest.Long(t)
 	for name, change := range map[string]func(*Plan, *machine){
 		"busy": func(_ *Plan, m *machine) { m.busy = true },
 		"one server": func(_ *Plan, m *machine) {

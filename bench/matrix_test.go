@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 )
 
@@ -30,6 +31,7 @@ func testPlan(t *testing.T, f *fakeTarget) Plan {
 // Shows that every block holds every cell once, in an order that follows from the seed, each part
 // from an empty directory of its own, and that nothing but results is left.
 func TestRunIsBlocked(t *testing.T) {
+	labtest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeTarget{send: func(ops []*Op) { after(time.Millisecond, ops) }}
 		p := testPlan(t, f)
@@ -93,6 +95,7 @@ func TestSchedulesInFewerBlocks(t *testing.T) {
 // Shows that a reader has a result before the machine is probed, and that a limit which the run went beyond is not
 // left standing: all are probed again.
 func TestProbeComesAfterAResult(t *testing.T) {
+	labtest.Long(t)
 	for name, limit := range map[string]float64{"a limit below the rate": 10, "a limit above it": 1e9} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

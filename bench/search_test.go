@@ -171,6 +171,7 @@ func TestReferee(t *testing.T) {
 
 // Proves that a stopped run goes on where it was, with the setting that it had found, and only with the same plan.
 func TestResume(t *testing.T) {
+	labtest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		f := &tunable{settings: []map[string]string{{"fast": "yes"}}}
 		p := testPlan(t, nil)

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"rmq/internal/lab/labtest"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
@@ -57,6 +58,7 @@ func brokerToKill(dir string) {
 // A broker that is killed at full load has, when it is started again, every message that it had acked,
 // once, in the order in which it was sent.
 func TestKill(t *testing.T) {
+	labtest.Long(t)
 	for _, flush := range []string{"ASYNC_FLUSH", "SYNC_FLUSH"} {
 		t.Run(flush, func(t *testing.T) {
 			dir := t.TempDir()

@@ -12,6 +12,7 @@ import (
 
 	"rmq/client"
 	"rmq/internal/health"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/overview"
 	"rmq/remoting/protocol"
 )
@@ -48,6 +49,9 @@ func TestNameBelongsToOneLog(t *testing.T) {
 	t.Parallel()
 	for _, modes := range [][2]string{{"raft", "raft"}, {"raft", "pair"}, {"pair", "raft"}, {"pair", "pair"}} {
 		t.Run(modes[0]+" and "+modes[1], func(t *testing.T) {
+			if modes != [2]string{"pair", "raft"} {
+				labtest.Long(t)
+			}
 			t.Parallel()
 			nameServer := startWitness(t)
 			a := adminAt(t, nameServer)

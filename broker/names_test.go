@@ -58,6 +58,7 @@ func (p *peer) readLite(group, parent string, lites ...string) (bodies []string)
 // Proves that every name which a broker accepts for a topic, a consumer group or a lite topic keeps its own data: after a
 // restart, for the offline checks, in the bucket, and after a restore from there.
 func TestAcceptedNames(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	seed := labtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))

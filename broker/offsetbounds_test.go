@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/clients"
+	"rmq/internal/lab/labtest"
 	"rmq/remoting/protocol"
 )
 
@@ -86,6 +87,7 @@ func (o *blackout) requireMoved(id int) {
 
 // Proves that a consumer which is ahead of the log skips nothing, though it misses the first leader after the power cut.
 func TestBoundsOutliveLeader(t *testing.T) {
+	labtest.Long(t)
 	for name, firstTerm := range map[string]func(o *blackout){
 		"the consumer is away": (*blackout).refill,
 		"the response with the move is lost": func(o *blackout) {

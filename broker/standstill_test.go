@@ -9,6 +9,7 @@ import (
 
 	"rmq/broker/internal/reject"
 	"rmq/internal/health"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/remoting"
@@ -43,6 +44,7 @@ func TestDiskStandsStill(t *testing.T) {
 
 // Proves that a member of a group whose disk stands still answers at once what it has taken, so that clients try again while another member leads.
 func TestStandstillOfLeader(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	h := newHub()
 	h.hold = true

@@ -18,6 +18,7 @@ import (
 
 	"rmq/engine/storetool"
 	"rmq/internal/health"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/objectstore/s3test"
 	"rmq/internal/run"
 	"rmq/internal/vfs/vfstest"
@@ -477,6 +478,9 @@ func awaitInSync(t *testing.T, b *Broker, replicas int) {
 func TestRestore(t *testing.T) {
 	for _, topology := range []string{"single", "pair", "raft"} {
 		t.Run(topology, func(t *testing.T) {
+			if topology != "single" {
+				labtest.Long(t)
+			}
 			t.Parallel()
 			s3 := s3test.Start(t)
 			newDisks := func() (all []*Settings) {
@@ -591,6 +595,7 @@ func TestTierNodeWithoutKeys(t *testing.T) {
 
 // Proves that each node of a raft group repairs its log from the bucket when all three have the same page corrupt.
 func TestTierRepairsGroup(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	s3 := s3test.Start(t)
 	var all []*Settings

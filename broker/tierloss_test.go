@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/internal/objectstore/s3test"
 	"rmq/remoting/protocol"
 	"rmq/replication/ha"
@@ -15,6 +16,7 @@ import (
 
 // Proves that an object and a bucket that are given up at the master are given up at its slave too.
 func TestTierGiveUp(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	s3, keys := s3test.Start(t), nodesOf(t, "pair")
 	nodes := startNodes(t, []*Settings{tiered(t, s3, t.TempDir(), keys[0]...), tiered(t, s3, t.TempDir(), keys[1]...)})

@@ -167,6 +167,7 @@ func indexedBelow(t *testing.T, o *Options, img *vfstest.Heap, stamp int64, name
 
 // Proves that the queue entries of small messages leave memory long before the log is due for a checkpoint.
 func TestEntriesMakeCheckpointDue(t *testing.T) {
+	labtest.Long(t)
 	bubble(t, func(t *testing.T) {
 		s := open(t, Options{FS: vfstest.NewHeap(), Dir: "/s", SegmentBytes: 16 << 20, IndexDisabled: true})
 		rec, err := message.AppendRecord(nil, &message.Message{Topic: "T", BornHost: bornHost, StoreHost: storeHost})

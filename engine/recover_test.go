@@ -15,6 +15,7 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/enginetest"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -55,6 +56,7 @@ func listing(dir string) string {
 // TestReopenAfterKill proves that a store that was not closed comes back with every acked record,
 // with and without checkpoints in between, and goes on.
 func TestReopenAfterKill(t *testing.T) {
+	labtest.Long(t)
 	for _, m := range modes {
 		t.Run(fmt.Sprintf("%v-%v", m.flush, m.write), func(t *testing.T) {
 			t.Parallel()

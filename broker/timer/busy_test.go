@@ -27,6 +27,7 @@ func (d slowDisk) SubmitFront(ctx context.Context, as []*engine.Append) (int, er
 // Proves that a message which waits for long is written to the log again though others are due all the time, and though one was recalled:
 // otherwise it goes with the segment that holds it.
 func TestWritesAgainUnderLoad(t *testing.T) {
+	labtest.Long(t)
 	labtest.NoRace(t, "it needs writers at full speed")
 	w := newWorld(t)
 	defer w.store.Close()

@@ -24,6 +24,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/client"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/sim"
 	"rmq/internal/overview"
 	"rmq/remoting/protocol"
@@ -34,10 +35,15 @@ var rewrite = flag.Bool("rewrite", false, "write what commands print into the sc
 // Every subcommand against a name server and a broker: what it prints, as columns and as JSON, how it
 // ends, and what then is true. Scripts are in testdata/cluster.
 func TestClusterScripts(t *testing.T) {
+	// Each command is a process, so the first tier has only the main families.
+	often := []string{"access", "apply", "consumer", "health", "message", "topic"}
 	testscript.Run(t, testscript.Params{
 		Dir:           filepath.Join("testdata", "cluster"),
 		UpdateScripts: *rewrite,
 		Setup: func(e *testscript.Env) error {
+			if script := e.T().(testing.TB); !slices.Contains(often, filepath.Base(script.Name())) {
+				labtest.Long(script)
+			}
 			e.Setenv("TMPDIR", e.WorkDir+"/tmp")
 			e.Setenv("TZ", "UTC")
 			e.Setenv("HOME", e.WorkDir)

@@ -24,7 +24,6 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/daemon"
-	_ "rmq/internal/lab/labtest" // the disk may be nearly full
 	"rmq/message"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"rmq/broker"
 	"rmq/cmd/internal/process"
-	_ "rmq/internal/lab/labtest" // the disk may be nearly full
+	"rmq/internal/lab/labtest"
 	"rmq/test/script"
 )
 
@@ -27,6 +27,7 @@ func TestScripts(t *testing.T) { script.Run(t) }
 
 // Proves that systemd starts a broker again after a crash, and after a start that may succeed later.
 func TestUnit(t *testing.T) {
+	labtest.Long(t)
 	script.Unit(t, "mqbroker", "rmq-broker.service", "--brokerIP1=127.0.0.1")
 }
 

@@ -7,7 +7,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"rmq/cmd/internal/process"
-	_ "rmq/internal/lab/labtest" // the disk may be nearly full
+	"rmq/internal/lab/labtest"
 	"rmq/test/script"
 )
 
@@ -23,4 +23,7 @@ func TestMain(m *testing.M) {
 func TestScripts(t *testing.T) { script.Run(t) }
 
 // Proves that systemd starts a name server again after a crash, and after a start that may succeed later.
-func TestUnit(t *testing.T) { script.Unit(t, "mqnamesrv", "rmq-namesrv.service") }
+func TestUnit(t *testing.T) {
+	labtest.Long(t)
+	script.Unit(t, "mqnamesrv", "rmq-namesrv.service")
+}

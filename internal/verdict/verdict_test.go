@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/lab/labtest"
 )
 
 // The critical values are those of the printed tables.
@@ -62,6 +64,7 @@ func TestUnpaired(t *testing.T) {
 
 // Runs that stop at a look, or at the end of any budget, seldom call equal sides different, and find 15 %.
 func TestErrorRate(t *testing.T) {
+	labtest.Long(t)
 	const runs, seed = 1000, 1
 	t.Log("seed", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))

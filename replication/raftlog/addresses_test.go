@@ -15,6 +15,7 @@ import (
 
 	"rmq/engine"
 	lab "rmq/internal/lab/cluster"
+	"rmq/internal/lab/labtest"
 	"rmq/replication/raftlog/internal/raftlogtest"
 	"rmq/replication/raftlog/internal/serverid"
 	"rmq/replication/raftlog/internal/transport"
@@ -54,6 +55,7 @@ func (c *cluster) awaitTrouble(n *Node, name, why string) {
 
 // Proves that a stopped group resumes with other addresses in dLegerPeers, and records them.
 func TestGroupMoves(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	moveAll := func(c *cluster) {
 		for _, id := range c.ids {

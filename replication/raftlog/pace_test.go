@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/run"
 	"rmq/replication/raftlog/internal/serverid"
 )
@@ -142,6 +143,7 @@ func slowLinks(t *testing.T) (c *cluster, delays map[string]*atomic.Int64) {
 // and acks all the same, with longer timeouts on all nodes, and that these are as configured again once the
 // links have been fast for a while.
 func TestSlowLinks(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	c, delays := slowLinks(t)
 	c.startAll()
@@ -201,6 +203,7 @@ func TestSlowMember(t *testing.T) {
 // Proves that a group connects, elects and acks over links that are too slow for the default timeouts of a handshake and
 // a vote, if its heartbeat timeout is configured for them.
 func TestConfiguredForSlowLinks(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	c, delays := slowLinks(t)
 	slow := c.adapt

@@ -13,6 +13,7 @@ import (
 
 	"rmq/engine"
 	"rmq/engine/format"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/replication"
@@ -73,6 +74,7 @@ func (c *cluster) addMember(id string, vote bool) *Node {
 // Proves that a member which may have forgotten what it acked does not vote as who it was, however often it is stopped or killed
 // before the group lets it in again.
 func TestAmnesiaOutlivesRestarts(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	for name, end := range map[string]func(c *cluster, id string){
 		"stopped in order": (*cluster).stop,

@@ -31,6 +31,7 @@ type restartWorld struct {
 // started in any order: also the one that waits to be let in, and the leader that lets it in. Afterwards every member is back, and
 // votes if it did before.
 func TestRandomRestarts(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	seed := labtest.Seed(t)
 	for i := range uint64(3) {

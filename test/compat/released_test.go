@@ -73,13 +73,17 @@ func TestReleasedStores(t *testing.T) {
 	samples, err := filepath.Glob("testdata/released/*/*.tar.gz")
 	require.NoError(t, err)
 	require.NotEmpty(t, samples)
+	long := map[string]bool{"report": true} // the first tier opens one sample of each other kind
 	for _, file := range samples {
 		name := strings.TrimSuffix(filepath.Base(file), ".tar.gz")
 		release := filepath.Base(filepath.Dir(file))
 		t.Run(release+"/"+name, func(t *testing.T) {
+			if long[name] {
+				labtest.Long(t)
+			}
+			long[name] = true
 			t.Parallel()
 			if name == "report" {
-				labtest.Long(t)
 				checkReport(t, release, file)
 				return
 			}

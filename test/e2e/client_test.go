@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/client"
+	"rmq/internal/lab/labtest"
 	"rmq/test/goclient"
 )
 
@@ -44,6 +45,7 @@ func TestBrokerRestart(t *testing.T) {
 
 // Proves that messages are neither lost nor doubled when many producers and members work at once.
 func TestManyAtOnce(t *testing.T) {
+	labtest.Long(t)
 	c := startCluster(t, "broker-a")
 	c.Topic("T", 8)
 	var got atomic.Int64

@@ -11,6 +11,7 @@ import (
 
 	"rmq/client"
 	"rmq/internal/freeport"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/overview"
 	"rmq/proxy"
 	"rmq/proxy/v2"
@@ -80,6 +81,7 @@ func (c *cluster) fillPops(grpc string) {
 
 // Proves that the console shows groups that pop, lite topics and clients of the gRPC port as they are.
 func TestConsolePopAndLite(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	c, grpc := startWithGRPC(t, "broker-a")
 	v := c.visit()

@@ -16,6 +16,7 @@ import (
 
 // Proves that a team changes the settings of its topic and group, and that the pages name each cause of the lag that follows.
 func TestConsoleCausesOfLag(t *testing.T) {
+	labtest.Long(t)
 	c := startTeams(t)
 	v := c.console(withSecret)
 	blue := v.as("blue")
@@ -55,6 +56,7 @@ func TestConsoleCausesOfLag(t *testing.T) {
 
 // Proves that a team finds its messages wherever they wait, with their states, and not those of others with the same key.
 func TestConsoleStatesOfMessages(t *testing.T) {
+	labtest.Long(t)
 	c := startTeams(t)
 	red := c.console(withSecret).as("red")
 	require.Contains(t, red.page("/message?topic=red-orders&at=broker-a/0/0"), "|red-billing|failed: a dead letter")

@@ -167,6 +167,7 @@ func pagesOf(team string) map[string]string {
 
 // Proves that a team sees and changes its own things and no others, without a right to the cluster, and only until its rights end.
 func TestConsoleTeams(t *testing.T) {
+	labtest.Long(t)
 	c := startTeams(t)
 	v := c.console(withSecret)
 	red, blue := v.as("red"), v.as("blue")

@@ -303,6 +303,7 @@ func TestConsoleMessages(t *testing.T) {
 
 // Proves that more messages than a page holds are read page by page, each once.
 func TestConsoleMessagesByPage(t *testing.T) {
+	labtest.Long(t)
 	c := startCluster(t, "broker-a")
 	v := c.visit()
 	c.Topic("Many", 3)
@@ -337,6 +338,7 @@ func TestConsoleMessagesByPage(t *testing.T) {
 // Proves that dead letters are listed by group, come to their group alone when they are sent again, chosen or all, are marked then and
 // go only once unless they are meant to; and that a download has them all.
 func TestConsoleDeadLetters(t *testing.T) {
+	labtest.Long(t)
 	c := startCluster(t, "broker-a")
 	v := c.visit()
 	require.Contains(t, v.page("/dead"), "Nothing found")

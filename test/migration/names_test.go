@@ -16,6 +16,7 @@ const rocksHalfTopic = "RMQ_SYS_ROCKSDB_TRANS_HALF_TOPIC"
 // Proves that topics named like parts of an unsupported Apache store are ordinary topics: for a master, its slave, the
 // offline tools and the members of a raft group.
 func TestTopicsNamedLikeForeignParts(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	topics := []string{"CURRENT", "MANIFEST-eu", "%LMQ%a", rocksHalfTopic}
 	ns := Namesrv(t)

@@ -39,11 +39,12 @@ type setting struct {
 	second    bool   // topics are at broker-b as well
 	elsewhere bool   // topics are only at broker-b; gRPC clients call broker-a
 	bucket    bool   // messages leave the disk before they are received
+	often     bool   // it runs in the first tier too
 }
 
 // The last two settings pair each of the others but the bucket with all.
 var settings = []setting{
-	{name: "plain", mode: modes.None},
+	{name: "plain", often: true, mode: modes.None},
 	{name: "namespace", namespace: "shop"},
 	{name: "TLS", tls: true},
 	{name: "users", users: true},
@@ -51,9 +52,9 @@ var settings = []setting{
 	{name: "follower", mode: modes.Raft},
 	{name: "two brokers", second: true},
 	{name: "other broker", second: true, elsewhere: true},
-	{name: "bucket", bucket: true},
+	{name: "bucket", often: true, bucket: true},
 	{name: "all", namespace: "shop", tls: true, users: true, forwarder: true, mode: modes.Raft, second: true},
-	{name: "all at other broker", namespace: "shop", tls: true, users: true, forwarder: true, mode: modes.Raft, second: true, elsewhere: true},
+	{name: "all at other broker", often: true, namespace: "shop", tls: true, users: true, forwarder: true, mode: modes.Raft, second: true, elsewhere: true},
 }
 
 var (

@@ -73,7 +73,12 @@ var empty = map[[2]string]string{
 // Proves each feature through each way in, in each setting. Every cell sends over both protocols.
 func TestWays(t *testing.T) {
 	for _, s := range settings {
-		t.Run(s.name, s.run)
+		t.Run(s.name, func(t *testing.T) {
+			if !s.often {
+				labtest.Long(t)
+			}
+			s.run(t)
+		})
 	}
 }
 

@@ -161,6 +161,7 @@ func requireSized(t *testing.T, d *Driver, size int) {
 
 // Proves that both guests keep the schedule and make the bodies that the audit expects, and that the engine survives a kill.
 func TestGuests(t *testing.T) {
+	labtest.Long(t)
 	t.Run("Go", func(t *testing.T) { requireSound(t, plainDriver(t, "chronicle", ""), "async") })
 	t.Run("Go, sized", func(t *testing.T) { requireSized(t, plainDriver(t, "chronicle", ""), bodyBytes) })
 	t.Run("engine", func(t *testing.T) { requireSound(t, Engine{Program: []string{os.Args[0], "engine"}}, "async") })
@@ -198,6 +199,7 @@ func TestInstalledLogs(t *testing.T) {
 
 // Proves that only the kill finds a log that acknowledges from its own memory, which only the weakest class allows.
 func TestKillProvesTheClass(t *testing.T) {
+	labtest.Long(t)
 	for name, class := range map[string]results.Class{"chronicle": results.ClassD1a, "pebble": results.ClassD0b} {
 		r, text := measure(t, plainDriver(t, name, "buffers"), workload(name))
 		require.Equal(t, class, r.Class)

@@ -141,7 +141,8 @@ func TestRandomScripts(t *testing.T) {
 	verbs := strings.Fields(strings.Repeat("dials reads reads sends talks joins appends pairs pairs learns claims leaves ", 4) +
 		"renews renews releases releases reads-old restarts-witness restarts loses-power fails-before-save fails-after-save loses-disk")
 	changes := 0
-	for round := range 3000 {
+	rounds := labtest.Sample(t, 750, 3000)
+	for round := range rounds {
 		w := newWorld(weakening{})
 		script := []string{"B joins A", "A pairs B", "A talks B"}[:round%4]
 		for _, step := range script {
@@ -162,7 +163,7 @@ func TestRandomScripts(t *testing.T) {
 			changes++
 		}
 	}
-	require.Greater(t, changes, 100, "the scripts hardly change the master")
+	require.Greater(t, changes, rounds/30, "the scripts hardly change the master")
 }
 
 // shrink drops the steps that a failure does not need.

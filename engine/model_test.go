@@ -1004,7 +1004,7 @@ func transcript(t *testing.T, v variant, kind string, seed uint64) string {
 		case op < 8:
 			require.NoError(t, s.WaitDispatchedPos(ctx, s.Visible()))
 			low, high, ok := s.QueueRange(topic, queue)
-			offset := rng.Int64N(40)
+			offset := rng.Int64N(high + 3) // mostly inside the queue
 			r := mustGet(t, s, topic, queue, offset, 5)
 			fmt.Fprintf(&out, "%d get %s/%d [%d,%d) %v %d: %v next %d", i, topic, queue, low, high, ok, offset, r.Status, r.NextOffset)
 			r.Each(func(rec []byte) { fmt.Fprintf(&out, " %x", bodyHash(t, rec)) })

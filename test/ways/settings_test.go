@@ -115,7 +115,6 @@ func (s setting) start(t *testing.T) *cluster {
 	options.NameServers = sim.StartNameServer(t, keys).Addr
 
 	keys.Set("messageDelayLevel=1s", "autoCreateTopicEnable=false")
-	keys.Set("raftHeartbeatTimeout=2000", "controllerHeartBeatTimeoutMills=10000") // no election on a busy machine
 	if s.forwarder {
 		keys["brokerIP1"] = "127.0.0.2" // as with docker -p, a node announces an address at which it does not listen
 	}

@@ -148,7 +148,8 @@ func (c *Cluster) newNode(id string) *Node {
 	if c.Spec.Mode().Replicated() {
 		n.Store += "-" + id
 	}
-	n.Conf.Set("syncFlushTimeout=30000", "slaveTimeout=30000") // this machine or its disk may be busy
+	// This machine or its disk may be busy, which must neither fail a send nor change the leader.
+	n.Conf.Set("syncFlushTimeout=30000", "slaveTimeout=30000", "raftHeartbeatTimeout=2000", "controllerHeartBeatTimeoutMills=10000")
 	return n
 }
 

@@ -21,6 +21,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	labtest.InMemory()
 	if dir := os.Getenv("BROKER_TEST_KILL_DIR"); dir != "" {
 		brokerToKill(dir)
 	}

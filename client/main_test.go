@@ -5,7 +5,10 @@ import (
 
 	"go.uber.org/goleak"
 
-	_ "rmq/internal/lab/labtest" // the disk may be nearly full
+	"rmq/internal/lab/labtest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	labtest.InMemory()
+	goleak.VerifyTestMain(m)
+}

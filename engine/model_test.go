@@ -519,6 +519,7 @@ func completions(t *rapid.T, done chan int64, n int) {
 // full disk too, retention with and without holds, clean reopens, failed syncs of the log and of queue files, kills
 // with and without the queue journal, and power cuts.
 func TestModel(t *testing.T) {
+	labtest.Checks(t, 40)
 	virtualtime.Check(t, func(t *rapid.T) {
 		m := drawModelStore(t)
 		m.open(t)

@@ -66,6 +66,7 @@ func TestLargeBatchWaitsForMemory(t *testing.T) {
 
 // Proves that the large sends which the quotas have admitted all fit into the link of their client.
 func TestManyLargeSendsOfOneClient(t *testing.T) {
+	labtest.Long(t)
 	labtest.NoRace(t, "with shadow memory it touches 1.4 GiB")
 	t.Parallel()
 	r := newPlace(t, "mappedFileSizeCommitLog", "32M").start(t)

@@ -1,9 +1,9 @@
 #!/bin/sh
-# Runs the tests that call Long, Needs or Sample of internal/lab/labtest. The arguments are flags of go test.
+# Runs the tests that call Long, Needs, Sample or Checks of internal/lab/labtest. The arguments are flags of go test.
 set -eu
 files=$($GO list -f '{{$p := .ImportPath}}{{range .TestGoFiles}}{{$p}}/{{.}} {{end}}{{range .XTestGoFiles}}{{$p}}/{{.}} {{end}}' ./...)
 found=$(awk '/^func / {split($2, name, "(")}
-	/labtest\.(Long|Needs|Sample)\(/ {dir = FILENAME; sub("/[^/]*$", "", dir); print "./" dir, name[1]}' $(printf '%s\n' $files | cut -d/ -f2-))
+	/labtest\.(Long|Needs|Sample|Checks)\(/ {dir = FILENAME; sub("/[^/]*$", "", dir); print "./" dir, name[1]}' $(printf '%s\n' $files | cut -d/ -f2-))
 
 code=0
 run() {

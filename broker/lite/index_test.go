@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"rmq/internal/lab/labtest"
 	"rmq/engine"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
@@ -193,6 +194,7 @@ func (w *world) restart(image *vfstest.Heap) {
 // Proves that the index has what the log defines, at whatever point it has stopped reading, whatever its snapshot covers, after kills, power
 // cuts, cuts of the log, expiry and retention.
 func TestIndexModel(t *testing.T) {
+	labtest.Checks(t, 30)
 	names := rapid.SampledFrom([]string{"a", "b", "c", "d", ""})
 	virtualtime.Check(t, func(t *rapid.T) {
 		w := newWorld(t)

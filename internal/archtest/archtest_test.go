@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/lab/labtest"
 )
 
 // root is where the module begins.
@@ -101,6 +103,7 @@ func printing(fset *token.FileSet, f *ast.File) []token.Position {
 
 // Proves that nothing but internal/run starts a goroutine, so that each has an owner who waits for it.
 func TestGoroutinesHaveOwners(t *testing.T) {
+	labtest.Long(t)
 	fset := token.NewFileSet()
 	for _, name := range programs(t) {
 		if under(name, "internal/run", "internal/crashtest", "test") {
@@ -116,6 +119,7 @@ func TestGoroutinesHaveOwners(t *testing.T) {
 
 // Proves that nothing below cmd writes to standard output, which belongs to results. Package host only hands it to a child.
 func TestOnlyCommandsPrint(t *testing.T) {
+	labtest.Long(t)
 	fset := token.NewFileSet()
 	for _, name := range programs(t) {
 		if under(name, "cmd", "internal/crashtest", "test", "internal/host/process_windows.go") {

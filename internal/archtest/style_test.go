@@ -12,6 +12,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/lab/labtest"
 )
 
 // riddle matches the wording that made comments hard to read: things that speak, and clauses as subjects.
@@ -51,6 +53,7 @@ func (h *habits) add(t *testing.T, src []byte) {
 
 // Proves that these habits stay rare. Each is fine now and then, so the limits are rates, not bans.
 func TestHabitsStayRare(t *testing.T) {
+	labtest.Long(t)
 	var h habits
 	for _, name := range programs(t) {
 		if under(name, "test") {

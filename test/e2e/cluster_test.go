@@ -10,12 +10,16 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/sim"
 	"rmq/replication/modes"
 	"rmq/test/goclient"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	labtest.InMemory()
+	goleak.VerifyTestMain(m)
+}
 
 // patience is how long a test waits for something.
 const patience = time.Minute

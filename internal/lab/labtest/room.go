@@ -1,6 +1,10 @@
 package labtest
 
-import "rmq/internal/vfs"
+import (
+	"os"
+
+	"rmq/internal/vfs"
+)
 
 // A developer's disk may be above the 90 % at which a store rejects messages. So a package whose tests have a store on the
 // real disk imports this one. Later tiers see the true figures, as their programs do.
@@ -17,4 +21,16 @@ func (fsys halfEmpty) Usage(name string) (vfs.Usage, error) {
 	u, err := fsys.FS.Usage(name)
 	u.Total = min(u.Total, u.Free+u.Avail)
 	return u, err
+}
+
+// InMemory moves the temporary directories of the first tier to tmpfs, if that has room and TMPDIR is not set. Call it in
+// TestMain of a package that makes many stores, and depends on no property of a disk: it saves a quarter of their CPU time.
+func InMemory() {
+	const dir, room = "/dev/shm", 2 << 30
+	if u, err := vfs.OS.Usage(dir); err != nil || u.Avail < room || !firstTier() || os.Getenv("TMPDIR") != "" {
+		return
+	}
+	if probe, err := os.MkdirTemp(dir, ""); err == nil && os.Remove(probe) == nil {
+		_ = os.Setenv("TMPDIR", dir) // the name is valid
+	}
 }

@@ -3,6 +3,7 @@ package labtest
 import (
 	"cmp"
 	"context"
+	"flag"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -62,6 +63,17 @@ func Sample(t testing.TB, few, usual int) int {
 		usual = few
 	}
 	return Rounds(t, usual)
+}
+
+// Checks sets the number of rapid's checks in the first tier. The test must not be parallel.
+func Checks(t testing.TB, few int) {
+	t.Helper()
+	f := flag.Lookup("rapid.checks")
+	if !postpones(t) || f.Value.String() != "100" {
+		return
+	}
+	_ = f.Value.Set(strconv.Itoa(few)) // both are numbers
+	t.Cleanup(func() { _ = f.Value.Set(f.DefValue) })
 }
 
 // postpones reports whether this is the first tier. make test-long finds its tests by the calls in their own source, so

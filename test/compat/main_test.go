@@ -1,0 +1,12 @@
+package compat
+
+import (
+	"testing"
+
+	"rmq/internal/lab/labtest"
+)
+
+func TestMain(m *testing.M) {
+	labtest.InMemory()
+	m.Run()
+}

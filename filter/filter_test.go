@@ -1,4 +1,4 @@
-package filter
+package filter_test
 
 import (
 	"strings"
@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/filter"
 	"rmq/internal/binenc"
 )
 
@@ -27,12 +28,12 @@ func TestParse(t *testing.T) {
 		{"订单 || 😀", []string{"订单", "😀"}, []string{"x"}, []string{"订单", "😀"}},
 		{"a || *", []string{"a", "*"}, []string{"b"}, []string{"*", "a"}},
 	} {
-		for _, typ := range []string{"", Tag} {
-			e, err := Parse(typ, c.text)
+		for _, typ := range []string{"", filter.Tag} {
+			e, err := filter.Parse(typ, c.text)
 			require.NoError(t, err, c.text)
-			require.Equal(t, Tag, e.Type())
-			require.Equal(t, c.tags, e.(*TagSet).Tags())
-			require.Equal(t, len(c.tags) == 0, e.(*TagSet).TakesAll())
+			require.Equal(t, filter.Tag, e.Type())
+			require.Equal(t, c.tags, e.(*filter.TagSet).Tags())
+			require.Equal(t, len(c.tags) == 0, e.(*filter.TagSet).TakesAll())
 			for _, tag := range c.takes {
 				require.True(t, e.MatchHash(hash(tag)), "%q takes the hash of %q", c.text, tag)
 				require.True(t, e.Match([]byte(tag), nil), "%q takes %q", c.text, tag)
@@ -46,7 +47,7 @@ func TestParse(t *testing.T) {
 
 // Proves that tags with one hash are told apart by their text, and that codes are Java's.
 func TestCollision(t *testing.T) {
-	s, err := ParseTags("Aa || TagA")
+	s, err := filter.ParseTags("Aa || TagA")
 	require.NoError(t, err)
 	require.True(t, s.MatchHash(hash("BB")), "Aa and BB have one hash in Java")
 	require.False(t, s.Match([]byte("BB"), nil))
@@ -56,16 +57,16 @@ func TestCollision(t *testing.T) {
 
 // Proves that what cannot be parsed says why in words a client can show.
 func TestParseErrors(t *testing.T) {
-	_, err := Parse(SQL92, "a >")
-	var wrong *SQLError
+	_, err := filter.Parse(filter.SQL92, "a >")
+	var wrong *filter.SQLError
 	require.ErrorAs(t, err, &wrong)
-	_, err = Parse("XPATH", "/a")
-	var unsupported *UnsupportedError
+	_, err = filter.Parse("XPATH", "/a")
+	var unsupported *filter.UnsupportedError
 	require.ErrorAs(t, err, &unsupported)
 	require.ErrorContains(t, err, `"XPATH"`)
 	for _, text := range []string{"||", " ", " || || "} {
-		_, err = Parse(Tag, text)
-		var syntax *SyntaxError
+		_, err = filter.Parse(filter.Tag, text)
+		var syntax *filter.SyntaxError
 		require.ErrorAs(t, err, &syntax, text)
 		require.ErrorContains(t, err, "names no tag")
 	}
@@ -73,9 +74,9 @@ func TestParseErrors(t *testing.T) {
 
 // Proves that matching is free of allocations, for small and large sets.
 func TestMatchAllocations(t *testing.T) {
-	s, err := ParseTags("a || b || c || d || e || f || g || h")
+	s, err := filter.ParseTags("a || b || c || d || e || f || g || h")
 	require.NoError(t, err)
-	var e Expression = s
+	var e filter.Expression = s
 	tag := []byte("h")
 	h := hash("h")
 	require.Zero(t, testing.AllocsPerRun(100, func() {
@@ -91,7 +92,7 @@ func FuzzParse(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		s, err := ParseTags(text)
+		s, err := filter.ParseTags(text)
 		if err != nil {
 			if strings.Trim(text, "| \t\r\n\v\f\u0085\u00a0") != "" && !strings.ContainsFunc(text, func(r rune) bool { return r > 127 }) {
 				t.Fatal(err)
@@ -103,7 +104,7 @@ func FuzzParse(f *testing.F) {
 				t.Fatalf("%q does not take its own %q", text, tag)
 			}
 		}
-		again, err := ParseTags(s.String())
+		again, err := filter.ParseTags(s.String())
 		if err != nil || strings.Join(again.Tags(), "\n") != strings.Join(s.Tags(), "\n") {
 			t.Fatalf("%q parses as %q again: %v", text, again, err)
 		}

@@ -1,4 +1,4 @@
-package filter
+package filter_test
 
 import (
 	"os"
@@ -6,9 +6,11 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"rmq/filter"
 )
 
-func propertiesOf(pairs []string) Lookup {
+func propertiesOf(pairs []string) filter.Lookup {
 	m := map[string][]byte{}
 	for _, kv := range pairs {
 		if name, v, ok := strings.Cut(kv, "="); ok {
@@ -30,7 +32,7 @@ func TestSQLAsApache(t *testing.T) {
 		}
 		f := strings.Split(strings.TrimSuffix(line, "\n"), "\t")
 		rows++
-		s, err := ParseSQL(f[1])
+		s, err := filter.ParseSQL(f[1])
 		if err != nil {
 			if f[0] != "E" {
 				require.ErrorContains(t, err, "expected AND, OR or the end", line)
@@ -69,9 +71,9 @@ func TestSQLErrors(t *testing.T) {
 		strings.Repeat("(", 1000):   "it is nested more than 200 deep",
 		strings.Repeat("a", 70_000): "it has 70000 bytes, the limit is 65536",
 	} {
-		_, err := ParseSQL(text)
+		_, err := filter.ParseSQL(text)
 		require.ErrorContains(t, err, want)
-		var e *SQLError
+		var e *filter.SQLError
 		require.ErrorAs(t, err, &e)
 		require.Less(t, len(err.Error()), 500)
 	}
@@ -79,7 +81,7 @@ func TestSQLErrors(t *testing.T) {
 
 // Proves that a long expression, as programs make them, is taken, and that a match does not allocate.
 func TestSQLLong(t *testing.T) {
-	s, err := ParseSQL(strings.Repeat("a = 'x' OR ", 5000) + "a > 5 AND b IN ('y')")
+	s, err := filter.ParseSQL(strings.Repeat("a = 'x' OR ", 5000) + "a > 5 AND b IN ('y')")
 	require.NoError(t, err)
 	p := propertiesOf([]string{"a=6", "b=y"})
 	require.True(t, s.Match(nil, p))
@@ -89,7 +91,7 @@ func TestSQLLong(t *testing.T) {
 // Proves that a match does not allocate for a property that is no number, or none that fits, either.
 func TestSQLNoNumber(t *testing.T) {
 	for _, text := range []string{"a > 5", "a = 5000000000", "a > 5.5", "a > b"} {
-		s, err := ParseSQL(text)
+		s, err := filter.ParseSQL(text)
 		require.NoError(t, err)
 		for _, v := range []string{"", "x", "-", "6.5", "1.2.3", "2026-01-31", "5e", "12 kg", "99999999999999999999", "5_0"} {
 			p := propertiesOf([]string{"a=" + v, "b=5"})
@@ -109,7 +111,7 @@ func TestSQLUnknown(t *testing.T) {
 		"NOT (missing > 1 OR a = 2)":  false,
 		"NOT (a = 2 OR missing > 1)":  false,
 	} {
-		s, err := ParseSQL(text)
+		s, err := filter.ParseSQL(text)
 		require.NoError(t, err, text)
 		require.Equal(t, want, s.Match(nil, propertiesOf([]string{"a=3"})), text)
 	}
@@ -121,7 +123,7 @@ func FuzzSQL(f *testing.F) {
 		f.Add(s, "5")
 	}
 	f.Fuzz(func(_ *testing.T, text, property string) {
-		if s, err := ParseSQL(text); err == nil {
+		if s, err := filter.ParseSQL(text); err == nil {
 			s.Match(nil, func(string) []byte { return []byte(property) })
 			s.Match(nil, func(string) []byte { return nil })
 		}
@@ -138,7 +140,7 @@ func BenchmarkSQL(b *testing.B) {
 		return region
 	}
 	for name, text := range map[string]string{"one": "amount > 100", "two": "amount > 100 AND region IN ('eu','us')"} {
-		s, err := ParseSQL(text)
+		s, err := filter.ParseSQL(text)
 		require.NoError(b, err)
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()

@@ -1,10 +1,12 @@
-package config
+package config_test
 
 import (
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/config"
 )
 
 func TestAsksForGuard(t *testing.T) {
@@ -14,13 +16,13 @@ func TestAsksForGuard(t *testing.T) {
 		"aclEnabled=false": false, "tlsMode=permissive": false, "useOracleStore=true": false, "accessLog=true": false,
 	} {
 		key, value, _ := strings.Cut(setting, "=")
-		require.Equal(t, asks, AsksForGuard(key, value), setting)
+		require.Equal(t, asks, config.AsksForGuard(key, value), setting)
 	}
 }
 
 // Proves that each demand is met by its own protection, and not by all others together.
 func TestProtectionMeets(t *testing.T) {
-	for setting, needs := range map[string]Protection{
+	for setting, needs := range map[string]config.Protection{
 		"enableACL=true":                   {Authorization: true},
 		"enableAuthentication=true":        {Authentication: true},
 		"security.protocol=SASL_PLAINTEXT": {Authentication: true},
@@ -28,7 +30,7 @@ func TestProtectionMeets(t *testing.T) {
 		"ssl.client.auth=required":         {Certificate: true},
 	} {
 		key, value, _ := strings.Cut(setting, "=")
-		others := Protection{!needs.TLS, !needs.Certificate, !needs.Authentication, !needs.Authorization}
+		others := config.Protection{!needs.TLS, !needs.Certificate, !needs.Authentication, !needs.Authorization}
 		require.True(t, needs.Meets(key, value), setting)
 		require.False(t, others.Meets(key, value), setting)
 	}

@@ -1,9 +1,11 @@
-package config
+package config_test
 
 import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/config"
 )
 
 // Proves that an entry of an access list keeps its width: only IPv4 that is written as IPv6 loses its first 96 bits.
@@ -18,10 +20,10 @@ func TestParseNetwork(t *testing.T) {
 		"2001:db8::1":         "2001:db8::1/128",
 		"2001:db8::/112":      "2001:db8::/112",
 	} {
-		got, err := ParseNetwork(text)
+		got, err := config.ParseNetwork(text)
 		require.NoError(t, err, text)
 		require.Equal(t, want, got.String(), text)
 	}
-	_, err := ParseNetwork("10.0.0.0/33")
+	_, err := config.ParseNetwork("10.0.0.0/33")
 	require.Error(t, err)
 }

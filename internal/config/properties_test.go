@@ -1,4 +1,4 @@
-package config
+package config_test
 
 import (
 	"strings"
@@ -6,46 +6,48 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/config"
 )
 
 // Proves that files read as java.util.Properties reads them.
 func TestParseProperties(t *testing.T) {
 	for _, c := range []struct {
 		name, text string
-		want       []Property
+		want       []config.Property
 	}{
 		{"empty", "", nil},
-		{"separators", "a=1\nb:2\nc 3\nd\t = 4\ne\n", []Property{{"a", "1", 1}, {"b", "2", 2}, {"c", "3", 3}, {"d", "4", 4}, {"e", "", 5}}},
-		{"only the first separates", "a==1\nb=:2\nc = = 3", []Property{{"a", "=1", 1}, {"b", ":2", 2}, {"c", "= 3", 3}}},
-		{"comments", "# a=1\n  ! b=2\n#c \\\nd=4#5\n", []Property{{"d", "4#5", 4}}},
-		{"line ends", "a=1\r\nb=2\rc=3\n\n\r\nd=4", []Property{{"a", "1", 1}, {"b", "2", 2}, {"c", "3", 3}, {"d", "4", 6}}},
-		{"continued", "a=1,\\\n   2,\\\r\n\t3\nb=4", []Property{{"a", "1,2,3", 1}, {"b", "4", 4}}},
-		{"a blank line ends it", "a=1\\\n\nb=2", []Property{{"a", "1", 1}, {"b", "2", 3}}},
-		{"no comment inside", "a=1\\\n#2", []Property{{"a", "1#2", 1}}},
-		{"even backslashes", `a=1\\` + "\nb=2", []Property{{"a", `1\`, 1}, {"b", "2", 2}}},
-		{"odd backslashes", `a=1\\\` + "\n2", []Property{{"a", `1\2`, 1}}},
-		{"continued into nothing", "a=1\\", []Property{{"a", "1", 1}}},
+		{"separators", "a=1\nb:2\nc 3\nd\t = 4\ne\n", []config.Property{{"a", "1", 1}, {"b", "2", 2}, {"c", "3", 3}, {"d", "4", 4}, {"e", "", 5}}},
+		{"only the first separates", "a==1\nb=:2\nc = = 3", []config.Property{{"a", "=1", 1}, {"b", ":2", 2}, {"c", "= 3", 3}}},
+		{"comments", "# a=1\n  ! b=2\n#c \\\nd=4#5\n", []config.Property{{"d", "4#5", 4}}},
+		{"line ends", "a=1\r\nb=2\rc=3\n\n\r\nd=4", []config.Property{{"a", "1", 1}, {"b", "2", 2}, {"c", "3", 3}, {"d", "4", 6}}},
+		{"continued", "a=1,\\\n   2,\\\r\n\t3\nb=4", []config.Property{{"a", "1,2,3", 1}, {"b", "4", 4}}},
+		{"a blank line ends it", "a=1\\\n\nb=2", []config.Property{{"a", "1", 1}, {"b", "2", 3}}},
+		{"no comment inside", "a=1\\\n#2", []config.Property{{"a", "1#2", 1}}},
+		{"even backslashes", `a=1\\` + "\nb=2", []config.Property{{"a", `1\`, 1}, {"b", "2", 2}}},
+		{"odd backslashes", `a=1\\\` + "\n2", []config.Property{{"a", `1\2`, 1}}},
+		{"continued into nothing", "a=1\\", []config.Property{{"a", "1", 1}}},
 		{"nothing but continuation", "\\\n\\\n\n", nil},
-		{"key over two lines", "lis\\\n  ten=1", []Property{{"listen", "1", 1}}},
-		{"escapes", `a\=b\:c\ d=\t\n\r\f\q\"\\`, []Property{{"a=b:c d", "\t\n\r\fq\"\\", 1}}},
-		{"unicode", `a=\u4E2d\u6587\uD83D\uDE00\uD83Dx`, []Property{{"a", "中文😀\uFFFDx", 1}}},
-		{"unicode key", `\u0061=1`, []Property{{"a", "1", 1}}},
-		{"latin-1", "a=\xe9\nb=\xe9\\t\xff", []Property{{"a", "é", 1}, {"b", "é\tÿ", 2}}},
-		{"UTF-8 without its mark", "a=é\nb=数据", []Property{{"a", "é", 1}, {"b", "数据", 2}}},
-		{"UTF-8 below a line that is not", "# \xe9\na=é", []Property{{"a", "é", 2}}},
-		{"quotes of Windows", "a=\x93x\x94", []Property{{"a", "“x”", 1}}},
-		{"blanks of web pages", "\u00a0a\u3000=\u00a01\n\u200bb\u00a02\n\u2003# c\n\u3000\n", []Property{{"a", "1", 1}, {"b", "2", 2}}},
-		{"full width", "a＝1\nb：2\n＃ c=3\n", []Property{{"a", "1", 1}, {"b", "2", 2}}},
-		{"a blank behind the backslash", "a=1,\\ \n2\\\u00a0\n3\nb=4\\\\ \n", []Property{{"a", "1,23", 1}, {"b", `4\ `, 4}}},
-		{"UTF-8 with its mark", "\xef\xbb\xbfa=é\\u00e9\n", []Property{{"a", "éé", 1}}},
-		{"blanks behind", "a = 1 \t\nb=2\f\n", []Property{{"a", "1 \t", 1}, {"b", "2\f", 2}}},
-		{"twice", "a=1\na=2", []Property{{"a", "1", 1}, {"a", "2", 2}}},
-		{"no key", "=1\n", []Property{{"", "1", 1}}},
-		{"quotes stay", `a="1"`, []Property{{"a", `"1"`, 1}}},
-		{"no expansion", "a=${HOME}", []Property{{"a", "${HOME}", 1}}},
+		{"key over two lines", "lis\\\n  ten=1", []config.Property{{"listen", "1", 1}}},
+		{"escapes", `a\=b\:c\ d=\t\n\r\f\q\"\\`, []config.Property{{"a=b:c d", "\t\n\r\fq\"\\", 1}}},
+		{"unicode", `a=\u4E2d\u6587\uD83D\uDE00\uD83Dx`, []config.Property{{"a", "中文😀\uFFFDx", 1}}},
+		{"unicode key", `\u0061=1`, []config.Property{{"a", "1", 1}}},
+		{"latin-1", "a=\xe9\nb=\xe9\\t\xff", []config.Property{{"a", "é", 1}, {"b", "é\tÿ", 2}}},
+		{"UTF-8 without its mark", "a=é\nb=数据", []config.Property{{"a", "é", 1}, {"b", "数据", 2}}},
+		{"UTF-8 below a line that is not", "# \xe9\na=é", []config.Property{{"a", "é", 2}}},
+		{"quotes of Windows", "a=\x93x\x94", []config.Property{{"a", "“x”", 1}}},
+		{"blanks of web pages", "\u00a0a\u3000=\u00a01\n\u200bb\u00a02\n\u2003# c\n\u3000\n", []config.Property{{"a", "1", 1}, {"b", "2", 2}}},
+		{"full width", "a＝1\nb：2\n＃ c=3\n", []config.Property{{"a", "1", 1}, {"b", "2", 2}}},
+		{"a blank behind the backslash", "a=1,\\ \n2\\\u00a0\n3\nb=4\\\\ \n", []config.Property{{"a", "1,23", 1}, {"b", `4\ `, 4}}},
+		{"UTF-8 with its mark", "\xef\xbb\xbfa=é\\u00e9\n", []config.Property{{"a", "éé", 1}}},
+		{"blanks behind", "a = 1 \t\nb=2\f\n", []config.Property{{"a", "1 \t", 1}, {"b", "2\f", 2}}},
+		{"twice", "a=1\na=2", []config.Property{{"a", "1", 1}, {"a", "2", 2}}},
+		{"no key", "=1\n", []config.Property{{"", "1", 1}}},
+		{"quotes stay", `a="1"`, []config.Property{{"a", `"1"`, 1}}},
+		{"no expansion", "a=${HOME}", []config.Property{{"a", "${HOME}", 1}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, err := ParseProperties([]byte(c.text))
+			got, err := config.ParseProperties([]byte(c.text))
 			require.NoError(t, err)
 			if d := cmp.Diff(c.want, got); d != "" {
 				t.Error(d)
@@ -63,14 +65,14 @@ func TestParsePropertiesErrors(t *testing.T) {
 		"\xff\xfea\x00=1": "the text is UTF-16: save it as UTF-8 or Latin-1",
 		"a\x00=\x001\x00": "there are zero bytes in it: it is no text, or UTF-16: save it as UTF-8",
 	} {
-		_, err := ParseProperties([]byte(text))
+		_, err := config.ParseProperties([]byte(text))
 		require.EqualError(t, err, want)
 	}
 }
 
 // Proves that a long chain of continued lines is read in one pass.
 func TestParsePropertiesLong(t *testing.T) {
-	got, err := ParseProperties([]byte("a=" + strings.Repeat("x\\\n", 1<<20)))
+	got, err := config.ParseProperties([]byte("a=" + strings.Repeat("x\\\n", 1<<20)))
 	require.NoError(t, err)
 	require.Len(t, got, 1)
 	require.Len(t, got[0].Value, 1<<20)
@@ -91,11 +93,11 @@ func TestRewrite(t *testing.T) {
 		{"latin-1", "b=\xe9\rk=1", "b=\xe9\rk=new\n"},
 		{"not a comment", "#k=1\n", "#k=1\nk=new\n"},
 	} {
-		got, err := Rewrite([]byte(c.text), []Change{{Key: "k", New: "new"}})
+		got, err := config.Rewrite([]byte(c.text), []config.Change{{Key: "k", New: "new"}})
 		require.NoError(t, err)
 		require.Equal(t, c.want, string(got), c.name)
 	}
-	_, err := Rewrite([]byte(`a=\u`), nil)
+	_, err := config.Rewrite([]byte(`a=\u`), nil)
 	require.Error(t, err)
 }
 
@@ -105,7 +107,7 @@ func FuzzRewrite(f *testing.F) {
 	f.Add([]byte("\xef\xbb\xbfk=\\"), "b", " ")
 	f.Fuzz(func(t *testing.T, text []byte, key, value string) {
 		key, value = strings.ToValidUTF8(key, ""), strings.ToValidUTF8(value, "")
-		want, err := ParseProperties(text)
+		want, err := config.ParseProperties(text)
 		if err != nil {
 			return
 		}
@@ -116,12 +118,12 @@ func FuzzRewrite(f *testing.F) {
 			}
 		}
 		if at == len(want) {
-			want = append(want, Property{})
+			want = append(want, config.Property{})
 		}
-		want[at] = Property{Key: key, Value: value}
-		text, err = Rewrite(text, []Change{{Key: key, New: value}})
+		want[at] = config.Property{Key: key, Value: value}
+		text, err = config.Rewrite(text, []config.Change{{Key: key, New: value}})
 		require.NoError(t, err)
-		got, err := ParseProperties(text)
+		got, err := config.ParseProperties(text)
 		require.NoError(t, err)
 		for i := range want {
 			want[i].Line = 0
@@ -140,19 +142,19 @@ func FuzzParseProperties(f *testing.F) {
 	f.Add([]byte("# c\na=1\r\nb : \"x;y\" \\\n  z\nc\\ d=\\u4e2d\\t"))
 	f.Add([]byte("\xef\xbb\xbfa=é\n!x\n\\\n\n=\\ud83d\\ude00"))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		props, err := ParseProperties(text)
+		props, err := config.ParseProperties(text)
 		if err != nil {
 			return
 		}
 		var printed []byte
 		for i, p := range props {
-			printed = AppendProperty(printed, p.Key, p.Value)
+			printed = config.AppendProperty(printed, p.Key, p.Value)
 			props[i].Line = i + 1
 		}
 		for _, c := range printed {
 			require.True(t, c == '\n' || c >= ' ' && c <= '~', "%q", printed)
 		}
-		again, err := ParseProperties(printed)
+		again, err := config.ParseProperties(printed)
 		require.NoError(t, err)
 		if d := cmp.Diff(props, again); d != "" {
 			t.Errorf("%q: %s", printed, d)

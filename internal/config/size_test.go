@@ -1,10 +1,12 @@
-package config
+package config_test
 
 import (
 	"math"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/config"
 )
 
 // Proves that each way to write a size means the same number of bytes, and that none wraps round.
@@ -16,12 +18,12 @@ func TestParseSize(t *testing.T) {
 		"3G": 3 << 30, "3GiB": 3 << 30, "1.5G": 3 << 29, "3gb": 3e9, "1e3": 1000,
 		"1T": 1 << 40, "1TiB": 1 << 40, "1TB": 1e12,
 	} {
-		got, err := ParseSize(text)
+		got, err := config.ParseSize(text)
 		require.NoError(t, err, text)
 		require.Equal(t, want, got, text)
 	}
 	for _, text := range []string{"", "K", "KiB", "1 2", "1KK", "1iB", "x", "NaN", "Inf", "0x10", "1.5", "1e30G", "9223372036854775808", "9007199254740993K"} {
-		_, err := ParseSize(text)
+		_, err := config.ParseSize(text)
 		require.Error(t, err, text)
 	}
 }

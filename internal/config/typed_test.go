@@ -1,4 +1,4 @@
-package config
+package config_test
 
 import (
 	"os"
@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/config"
 )
 
 // Proves that a value means what its user sees, whatever keyboard or web page it is from, and that a doubtful one is named.
@@ -105,7 +107,7 @@ func TestPathsOfBefore(t *testing.T) {
 			for _, name := range strings.Fields(c.there) {
 				require.NoError(t, os.MkdirAll(places.Replace(strings.ReplaceAll(name, "_", " ")), 0o755))
 			}
-			file, err := FileSettings("a.conf", []byte("name="+places.Replace(c.path)))
+			file, err := config.FileSettings("a.conf", []byte("name="+places.Replace(c.path)))
 			require.NoError(t, err)
 			v, notices, err := sampleKeysWithPath().Load(sampleDefaults(), true, file)
 			if c.want == "" {
@@ -116,24 +118,24 @@ func TestPathsOfBefore(t *testing.T) {
 			require.Equal(t, places.Replace(c.want), v.Get().Name)
 			require.Contains(t, strings.Join(words(notices), "|"), places.Replace(c.notice))
 			require.Equal(t, c.notice == "", len(notices) == 0, "%v", notices)
-			next, _, _, err := v.Update([]Setting{{Key: "waitMills", Value: "1", From: "update"}})
+			next, _, _, err := v.Update([]config.Setting{{Key: "waitMills", Value: "1", From: "update"}})
 			require.NoError(t, err)
 			require.Equal(t, v.Get().Name, next.Get().Name)
 		})
 	}
-	v, notices, err := sampleKeysWithPath().Load(sampleDefaults(), true, []Setting{{Key: "name", Value: "~/s", From: FromFlag("name")}})
+	v, notices, err := sampleKeysWithPath().Load(sampleDefaults(), true, []config.Setting{{Key: "name", Value: "~/s", From: config.FromFlag("name")}})
 	require.NoError(t, err)
 	require.Empty(t, notices)
 	require.Equal(t, filepath.Join(os.Getenv("HOME"), "s"), v.Get().Name, "a shell leaves it in --name=~/s")
 }
 
-func sampleKeysWithPath() *Keys[sample] {
-	return KeysOf(Spec[sample]{Complete: func(v *sample, r *Review) { r.Absolute("name", &v.Name) }})
+func sampleKeysWithPath() *config.Keys[sample] {
+	return config.KeysOf(config.Spec[sample]{Complete: func(v *sample, r *config.Review) { r.Absolute("name", &v.Name) }})
 }
 
 // Proves that two quotes are an empty value, and that a single one stays.
 func TestCleanQuotesAlone(t *testing.T) {
-	require.Empty(t, Clean(`""`))
-	require.Empty(t, Clean(`“”`))
-	require.Equal(t, `"`, Clean(`"`))
+	require.Empty(t, config.Clean(`""`))
+	require.Empty(t, config.Clean(`“”`))
+	require.Equal(t, `"`, config.Clean(`"`))
 }

@@ -1,4 +1,4 @@
-package config
+package config_test
 
 import (
 	"errors"
@@ -10,6 +10,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
+
+	"rmq/internal/config"
 )
 
 type sample struct {
@@ -17,7 +19,7 @@ type sample struct {
 	Port    int           `prop:"listenPort,important,min=1,max=65535"`
 	On      bool          `prop:"pollingEnable,live"`
 	Offset  int64         `prop:"offset,min=-1"`
-	Bytes   Size          `prop:"fileSize,min=1,max=2G"`
+	Bytes   config.Size   `prop:"fileSize,min=1,max=2G"`
 	Wait    time.Duration `prop:"waitMills,unit=ms,live"`
 	Keep    time.Duration `prop:"keepTime,unit=h"`
 	Role    string        `prop:"role,oneof=MASTER|SLAVE"`
@@ -28,14 +30,14 @@ type sample struct {
 	Free    int           `prop:"free,live"`
 }
 
-func sampleKeys() *Keys[sample] {
-	return KeysOf(Spec[sample]{
-		Aliases: []Alias{
+func sampleKeys() *config.Keys[sample] {
+	return config.KeysOf(config.Spec[sample]{
+		Aliases: []config.Alias{
 			{Name: "oldName", Key: "name"},
 			{Name: "fileUnits", Key: "fileSize", Convert: func(s string) (string, string) { return s + "K", "units are 1024 bytes" }},
 		},
-		Inert: []Inert{{Why: "there is no such thing", Keys: []string{"ghostEnable", "ghostInterval"}}},
-		Complete: func(v *sample, r *Review) {
+		Inert: []config.Inert{{Why: "there is no such thing", Keys: []string{"ghostEnable", "ghostInterval"}}},
+		Complete: func(v *sample, r *config.Review) {
 			if v.Derived == "" {
 				v.Derived = v.Name + "-d"
 			}
@@ -54,16 +56,16 @@ func sampleDefaults() sample {
 	return sample{Name: "n", Port: 10911, Bytes: 1 << 30, Wait: time.Second, Keep: 72 * time.Hour, Role: "MASTER", Locked: []string{"name", "free"}}
 }
 
-func loadText(t *testing.T, text string) (*Values[sample], []Notice, error) {
+func loadText(t *testing.T, text string) (*config.Values[sample], []config.Notice, error) {
 	t.Helper()
-	settings, err := FileSettings("a.conf", []byte(text))
+	settings, err := config.FileSettings("a.conf", []byte(text))
 	require.NoError(t, err)
 	return sampleKeys().Load(sampleDefaults(), false, settings)
 }
 
 // Proves that every type reads, in each spelling, and that layers cover each other.
 func TestLoad(t *testing.T) {
-	file, err := FileSettings("a.conf", []byte(`
+	file, err := config.FileSettings("a.conf", []byte(`
 name = "broker a"
 listenPort=80
 pollingEnable=TRUE
@@ -77,7 +79,7 @@ peers = a:1; 'b:2';;
 	require.NoError(t, err)
 	k := sampleKeys()
 	v, notices, err := k.Load(sampleDefaults(), true,
-		[]Setting{{Key: "peers", Value: "x", From: FromEnv("PEERS")}, {Key: "free", Value: "7", From: FromEnv("FREE")}}, file, []Setting{{Key: "offset", Value: "5", From: FromFlag("offset")}})
+		[]config.Setting{{Key: "peers", Value: "x", From: config.FromEnv("PEERS")}, {Key: "free", Value: "7", From: config.FromEnv("FREE")}}, file, []config.Setting{{Key: "offset", Value: "5", From: config.FromFlag("offset")}})
 	require.NoError(t, err)
 	want := sampleDefaults()
 	want.Name, want.Port, want.On, want.Offset, want.Bytes, want.Role = "broker a", 80, true, 5, 2<<30, "SLAVE"
@@ -87,9 +89,9 @@ peers = a:1; 'b:2';;
 		"a.conf:2: name: the quotes round broker a are dropped",
 		"a.conf:3: listenPort: needs root",
 	}, words(notices))
-	for key, from := range map[string]Origin{
+	for key, from := range map[string]config.Origin{
 		"name": "a.conf:2", "peers": "a.conf:10", "free": "environment FREE", "offset": "flag --offset",
-		"derivedName": Default, "locked": Default, "oldName": "", "ghostEnable": "", "Scratch": "",
+		"derivedName": config.Default, "locked": config.Default, "oldName": "", "ghostEnable": "", "Scratch": "",
 	} {
 		require.Equal(t, from, v.Origin(key), key)
 	}
@@ -100,7 +102,7 @@ peers = a:1; 'b:2';;
 	require.Equal(t, []string{"name", "listenPort", "pollingEnable", "offset", "fileSize", "waitMills", "keepTime", "role", "peers", "locked", "derivedName", "free"}, k.Names())
 }
 
-func words(notices []Notice) []string {
+func words(notices []config.Notice) []string {
 	var all []string
 	for _, n := range notices {
 		all = append(all, n.String())
@@ -157,22 +159,22 @@ func TestErrors(t *testing.T) {
 		v, _, err := loadText(t, text)
 		require.EqualError(t, err, want)
 		require.Nil(t, v)
-		var bad *ValueError
+		var bad *config.ValueError
 		require.ErrorAs(t, err, &bad)
 	}
 	_, _, err := sampleKeys().Load(sample{Free: 13}, false)
 	require.EqualError(t, err, "free is 13: use another number")
-	_, _, err = sampleKeys().Load(sampleDefaults(), true, []Setting{{Key: "listenPrt", Value: "1", From: FromFlag("x")}})
+	_, _, err = sampleKeys().Load(sampleDefaults(), true, []config.Setting{{Key: "listenPrt", Value: "1", From: config.FromFlag("x")}})
 	require.EqualError(t, err, "flag --x: listenPrt: unknown key, did you mean listenPort?")
-	require.ErrorIs(t, err, ErrUnknownKey)
-	_, err = FileSettings("a.conf", []byte(`a=\u1`))
+	require.ErrorIs(t, err, config.ErrUnknownKey)
+	_, err = config.FileSettings("a.conf", []byte(`a=\u1`))
 	require.ErrorContains(t, err, "read a.conf: line 1: ")
 }
 
 // Proves that a file which is no configuration costs and prints little: one that is too long is refused, values are cut, and
 // of many unknown keys the first are named.
 func TestLargeFiles(t *testing.T) {
-	_, err := FileSettings("a.conf", make([]byte, 1<<20+1))
+	_, err := config.FileSettings("a.conf", make([]byte, 1<<20+1))
 	require.EqualError(t, err, "a.conf has 1048577 bytes, a configuration file at most 1048576: is it another file?")
 	_, _, err = loadText(t, "role="+strings.Repeat("x", 1<<19))
 	require.ErrorContains(t, err, "x… (524288 bytes): use MASTER or SLAVE")
@@ -191,27 +193,27 @@ func TestLargeFiles(t *testing.T) {
 func TestPrintRoundTrip(t *testing.T) {
 	k := sampleKeys()
 	rapid.Check(t, func(t *rapid.T) {
-		var layer []Setting
+		var layer []config.Setting
 		for _, name := range k.Names() {
 			if rapid.Bool().Draw(t, "set "+name) {
 				value := rapid.OneOf(rapid.String(), rapid.StringMatching(`["' ;\\ax#=\n]{0,8}`), rapid.StringMatching(`-?[0-9]{1,12}[KMG]?`),
 					rapid.SampledFrom([]string{"true", "false", "MASTER", "SLAVE"})).Draw(t, name)
-				layer = append(layer, Setting{Key: name, Value: value, From: FromFlag(name)})
+				layer = append(layer, config.Setting{Key: name, Value: value, From: config.FromFlag(name)})
 			}
 		}
-		var v *Values[sample]
+		var v *config.Values[sample]
 		for {
 			var err error
 			if v, _, err = k.Load(sampleDefaults(), true, layer); err == nil {
 				break
 			}
-			var bad *ValueError
+			var bad *config.ValueError
 			require.ErrorAs(t, err, &bad)
 			layer = without(layer, err)
 		}
 		for _, important := range []bool{false, true} {
 			printed := v.Append(nil, important)
-			again, err := FileSettings("again", printed)
+			again, err := config.FileSettings("again", printed)
 			require.NoError(t, err)
 			read, notices, err := k.Load(sampleDefaults(), true, again)
 			require.NoError(t, err, "%s", printed)
@@ -228,7 +230,7 @@ func TestPrintRoundTrip(t *testing.T) {
 }
 
 // without drops the settings that err complains about.
-func without(layer []Setting, err error) (rest []Setting) {
+func without(layer []config.Setting, err error) (rest []config.Setting) {
 	for _, s := range layer {
 		if !strings.Contains(err.Error(), string(s.From)+": ") {
 			rest = append(rest, s)
@@ -250,45 +252,45 @@ func TestUpdate(t *testing.T) {
 	v, notices, err := loadText(t, "waitMills=10\nfree=4\nlistenPort=80")
 	require.NoError(t, err)
 	require.Len(t, notices, 1)
-	by := Origin("update by 127.0.0.1")
-	next, changes, notices, err := v.Update([]Setting{
+	by := config.Origin("update by 127.0.0.1")
+	next, changes, notices, err := v.Update([]config.Setting{
 		{Key: "waitMills", Value: "20", From: by}, {Key: "pollingEnable", Value: "'true'", From: by}, {Key: "keepTime", Value: "72", From: by}, {Key: "peers", Value: "", From: by},
 	})
 	require.NoError(t, err)
 	require.Len(t, notices, 1)
-	require.Equal(t, []Change{{"pollingEnable", "false", "true", false}, {"waitMills", "10", "20", false}}, changes)
+	require.Equal(t, []config.Change{{"pollingEnable", "false", "true", false}, {"waitMills", "10", "20", false}}, changes)
 	require.Equal(t, `waitMills: "10" → "20"`, changes[1].String())
 	require.Equal(t, 10*time.Millisecond, v.Get().Wait)
 	require.Equal(t, 20*time.Millisecond, next.Get().Wait)
-	require.Equal(t, []Origin{by, Default, "a.conf:2"}, []Origin{next.Origin("waitMills"), next.Origin("keepTime"), next.Origin("free")})
-	require.Equal(t, Origin("a.conf:1"), v.Origin("waitMills"))
+	require.Equal(t, []config.Origin{by, config.Default, "a.conf:2"}, []config.Origin{next.Origin("waitMills"), next.Origin("keepTime"), next.Origin("free")})
+	require.Equal(t, config.Origin("a.conf:1"), v.Origin("waitMills"))
 
 	for _, c := range []struct {
 		key, value, want string
 		kind             error
 	}{
-		{"listenPort", "1", "update by 127.0.0.1: listenPort is 1: write it into the file and start again, it stays 80 until then", ErrNotLive},
-		{"free", "1", "update by 127.0.0.1: free is 1: this key must not be changed at run time", ErrDenied},
-		{"oldName", "1", "update by 127.0.0.1: oldName is 1: this key must not be changed at run time", ErrDenied},
-		{"waitMils", "1", "update by 127.0.0.1: waitMils: unknown key, did you mean waitMills?", ErrUnknownKey},
+		{"listenPort", "1", "update by 127.0.0.1: listenPort is 1: write it into the file and start again, it stays 80 until then", config.ErrNotLive},
+		{"free", "1", "update by 127.0.0.1: free is 1: this key must not be changed at run time", config.ErrDenied},
+		{"oldName", "1", "update by 127.0.0.1: oldName is 1: this key must not be changed at run time", config.ErrDenied},
+		{"waitMils", "1", "update by 127.0.0.1: waitMils: unknown key, did you mean waitMills?", config.ErrUnknownKey},
 		{"waitMills", "-1", "update by 127.0.0.1: waitMills is -1: use a whole number of ms from 0 on", nil},
 	} {
-		none, changes, _, err := v.Update([]Setting{{Key: "pollingEnable", Value: "true", From: by}, {Key: c.key, Value: c.value, From: by}})
+		none, changes, _, err := v.Update([]config.Setting{{Key: "pollingEnable", Value: "true", From: by}, {Key: c.key, Value: c.value, From: by}})
 		require.EqualError(t, err, c.want)
 		require.True(t, c.kind == nil || errors.Is(err, c.kind))
 		require.Nil(t, none)
 		require.Nil(t, changes)
 	}
 
-	same, changes, notices, err := v.Update([]Setting{{Key: "ghostEnable", Value: "1", From: by}})
+	same, changes, notices, err := v.Update([]config.Setting{{Key: "ghostEnable", Value: "1", From: by}})
 	require.NoError(t, err)
 	require.Empty(t, changes)
-	require.Equal(t, []Notice{{"ghostEnable", "has no effect here: there is no such thing", by}}, notices)
+	require.Equal(t, []config.Notice{{"ghostEnable", "has no effect here: there is no such thing", by}}, notices)
 	require.Equal(t, *v.Get(), *same.Get())
 
 	open, _, err := loadText(t, "locked=")
 	require.NoError(t, err)
-	_, _, _, err = open.Update([]Setting{{Key: "free", Value: "13", From: by}})
+	_, _, _, err = open.Update([]config.Setting{{Key: "free", Value: "13", From: by}})
 	require.EqualError(t, err, "update by 127.0.0.1: free is 13: use another number")
 }
 
@@ -300,20 +302,20 @@ func TestReload(t *testing.T) {
 	require.NoError(t, err)
 	now, changes, waiting, err := v.Reload(next)
 	require.NoError(t, err)
-	require.Equal(t, []Change{{"pollingEnable", "true", "false", false}, {"waitMills", "10", "20", false}}, changes)
-	require.Equal(t, []Change{{"listenPort", "80", "81", false}}, waiting)
+	require.Equal(t, []config.Change{{"pollingEnable", "true", "false", false}, {"waitMills", "10", "20", false}}, changes)
+	require.Equal(t, []config.Change{{"listenPort", "80", "81", false}}, waiting)
 	require.Equal(t, 20*time.Millisecond, now.Get().Wait)
 	require.Equal(t, v.Get().Port, now.Get().Port)
-	require.Equal(t, []Origin{"a.conf:2", "a.conf:3", Default}, []Origin{now.Origin("waitMills"), now.Origin("listenPort"), now.Origin("pollingEnable")})
+	require.Equal(t, []config.Origin{"a.conf:2", "a.conf:3", config.Default}, []config.Origin{now.Origin("waitMills"), now.Origin("listenPort"), now.Origin("pollingEnable")})
 	require.Equal(t, 10*time.Millisecond, v.Get().Wait, "the old values do not change")
 }
 
 // Proves that text from the wire is UTF-8.
 func TestTextSettings(t *testing.T) {
-	settings, err := TextSettings("update", []byte("name=é\nfree = 1"))
+	settings, err := config.TextSettings("update", []byte("name=é\nfree = 1"))
 	require.NoError(t, err)
-	require.Equal(t, []Setting{{Key: "name", Value: "é", From: "update"}, {Key: "free", Value: "1", From: "update"}}, settings)
-	_, err = TextSettings("update", []byte(`a=\u`))
+	require.Equal(t, []config.Setting{{Key: "name", Value: "é", From: "update"}, {Key: "free", Value: "1", From: "update"}}, settings)
+	_, err = config.TextSettings("update", []byte(`a=\u`))
 	require.ErrorContains(t, err, "read update: line 1: ")
 }
 
@@ -321,53 +323,53 @@ func TestTextSettings(t *testing.T) {
 func TestKeysOfPanics(t *testing.T) {
 	for name, f := range map[string]func(){
 		"twice": func() {
-			KeysOf(Spec[struct {
+			config.KeysOf(config.Spec[struct {
 				A int `prop:"a"`
 				B int `prop:"a"`
 			}]{})
 		},
 		"no name": func() {
-			KeysOf(Spec[struct {
+			config.KeysOf(config.Spec[struct {
 				A int `prop:""`
 			}]{})
 		},
 		"option": func() {
-			KeysOf(Spec[struct {
+			config.KeysOf(config.Spec[struct {
 				A int `prop:"a,what"`
 			}]{})
 		},
 		"limit": func() {
-			KeysOf(Spec[struct {
+			config.KeysOf(config.Spec[struct {
 				A int `prop:"a,min=x"`
 			}]{})
 		},
 		"limit of a string": func() {
-			KeysOf(Spec[struct {
+			config.KeysOf(config.Spec[struct {
 				A string `prop:"a,min=1"`
 			}]{})
 		},
 		"unit": func() {
-			KeysOf(Spec[struct {
+			config.KeysOf(config.Spec[struct {
 				A time.Duration `prop:"a"`
 			}]{})
 		},
 		"oneof": func() {
-			KeysOf(Spec[struct {
+			config.KeysOf(config.Spec[struct {
 				A int `prop:"a,oneof=1|2"`
 			}]{})
 		},
 		"type": func() {
-			KeysOf(Spec[struct {
+			config.KeysOf(config.Spec[struct {
 				A float64 `prop:"a"`
 			}]{})
 		},
 		"list": func() {
-			KeysOf(Spec[struct {
+			config.KeysOf(config.Spec[struct {
 				A []int `prop:"a"`
 			}]{})
 		},
-		"alias": func() { KeysOf(Spec[sample]{Aliases: []Alias{{Name: "x", Key: "y"}}}) },
-		"inert": func() { KeysOf(Spec[sample]{Inert: []Inert{{Keys: []string{"name"}}}}) },
+		"alias": func() { config.KeysOf(config.Spec[sample]{Aliases: []config.Alias{{Name: "x", Key: "y"}}}) },
+		"inert": func() { config.KeysOf(config.Spec[sample]{Inert: []config.Inert{{Keys: []string{"name"}}}}) },
 	} {
 		require.Panics(t, f, name)
 	}
@@ -379,7 +381,7 @@ func TestFlagName(t *testing.T) {
 		"listenPort": "listen-port", "brokerIP1": "broker-ip1", "enableDLegerCommitLog": "enable-d-leger-commit-log",
 		"sendMessageThreadPoolNums": "send-message-thread-pool-nums", "name": "name", "TLSPath": "tls-path",
 	} {
-		require.Equal(t, want, FlagName(key))
+		require.Equal(t, want, config.FlagName(key))
 	}
 }
 
@@ -392,17 +394,17 @@ func TestSecretsAreNotShown(t *testing.T) {
 		PIN  int    `prop:"pin,secret,max=99"`
 		Name string `prop:"name,live"`
 	}
-	keys := KeysOf(Spec[locked]{
-		Aliases: []Alias{{Name: "oldKey", Key: "key"}},
-		Complete: func(v *locked, r *Review) {
+	keys := config.KeysOf(config.Spec[locked]{
+		Aliases: []config.Alias{{Name: "oldKey", Key: "key"}},
+		Complete: func(v *locked, r *config.Review) {
 			if v.Name == "bad" {
 				r.Refuse("key", "use another one")
 			}
 		},
 	})
 	var said []string
-	load := func(text string) *Values[locked] {
-		settings, err := FileSettings("a.conf", []byte(text))
+	load := func(text string) *config.Values[locked] {
+		settings, err := config.FileSettings("a.conf", []byte(text))
 		require.NoError(t, err)
 		v, notices, err := keys.Load(locked{}, true, settings)
 		said = append(said, fmt.Sprint(notices, err))
@@ -416,25 +418,25 @@ func TestSecretsAreNotShown(t *testing.T) {
 	said = append(said, text)
 	require.Equal(t, secret, v.Get().Key)
 
-	next, changes, notices, err := v.Update([]Setting{{Key: "key", Value: secret + "2"}})
+	next, changes, notices, err := v.Update([]config.Setting{{Key: "key", Value: secret + "2"}})
 	require.NoError(t, err)
 	require.Len(t, changes, 1)
 	said = append(said, fmt.Sprint(changes, notices), fmt.Sprintf("%v", changes[0].Shown()))
-	file, err := Rewrite([]byte("key="+secret), changes)
+	file, err := config.Rewrite([]byte("key="+secret), changes)
 	require.NoError(t, err)
 	require.Equal(t, "key="+secret+"2\n", string(file))
-	back, err := TextSettings("back", next.AppendText(nil, false))
+	back, err := config.TextSettings("back", next.AppendText(nil, false))
 	require.NoError(t, err)
 	next, changes, _, err = next.Update(back)
 	require.NoError(t, err)
 	require.Empty(t, changes)
 	require.Equal(t, secret+"2", next.Get().Key)
-	_, _, _, err = next.Update([]Setting{{Key: "pin", Value: "7"}})
-	require.ErrorIs(t, err, ErrNotLive)
-	_, _, _, err = next.Update([]Setting{{Key: "pin", Value: secret}})
+	_, _, _, err = next.Update([]config.Setting{{Key: "pin", Value: "7"}})
+	require.ErrorIs(t, err, config.ErrNotLive)
+	_, _, _, err = next.Update([]config.Setting{{Key: "pin", Value: secret}})
 	said = append(said, err.Error())
 	for _, s := range said {
 		require.NotContains(t, s, secret)
 	}
-	require.Contains(t, strings.Join(said, ""), hidden)
+	require.Contains(t, strings.Join(said, ""), "******")
 }

@@ -1,4 +1,4 @@
-package texttable
+package texttable_test
 
 import (
 	"os"
@@ -6,11 +6,13 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/texttable"
 )
 
 // Proves that columns line up with Chinese text, accents, empty cells and rows of different lengths.
 func TestBare(t *testing.T) {
-	got := Bare([][]string{
+	got := texttable.Bare([][]string{
 		{"topic", "p99", "note"},
 		{"订单", "9 µs", ""},
 		{"cafe\u0301"},
@@ -26,7 +28,7 @@ func TestBare(t *testing.T) {
 
 // Proves that Chinese text lines up on either side of a column, and that heads keep their spelling.
 func TestRuled(t *testing.T) {
-	got := Ruled([][]string{
+	got := texttable.Ruled([][]string{
 		{"主题", "msg/s", "p99_us"},
 		{"订单队列", "1.5", "–"},
 		{"orders", "十万", "9 µs"},
@@ -37,7 +39,7 @@ func TestRuled(t *testing.T) {
 		" 订单队列    1.5       –\n" +
 		" orders     十万    9 µs\n"
 	require.Equal(t, want, got)
-	require.Equal(t, 8, Width("订单队列"))
+	require.Equal(t, 8, texttable.Width("订单队列"))
 }
 
 // Proves that tables look the same in a Chinese locale. tablewriter reads the locale when a process starts.

@@ -1,4 +1,4 @@
-package rocketmq
+package rocketmq_test
 
 import (
 	"testing"
@@ -6,13 +6,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/bench/driver/peer"
+	"rmq/bench/driver/rocketmq"
 	"rmq/results"
 )
 
 // Proves that both sides of the Java client reject a factor that would have no effect.
 func TestJavaRejectsIgnoredFactors(t *testing.T) {
 	plain := results.Cell{Flush: "sync", Repl: "none", Write: "pwrite", Producers: 64, Window: 1, Consumers: 2}
-	for _, s := range []peer.System{JavaOnApache, JavaOnRMQ} {
+	for _, s := range []peer.System{rocketmq.JavaOnApache, rocketmq.JavaOnRMQ} {
 		set, err := s.Setting(plain)
 		require.NoError(t, err)
 		require.Equal(t, peer.Setting{Flush: "sync", Nodes: 1}, set)

@@ -1,4 +1,4 @@
-package metadata
+package metadata_test
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/brokertest"
+	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/tables"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
@@ -16,11 +17,11 @@ import (
 )
 
 // testMeta has topics and groups over a heap file system, with the clock that moves them.
-func testMeta(t testing.TB, fsys vfs.FS, conf string) (*Service, *brokertest.Clock) {
+func testMeta(t testing.TB, fsys vfs.FS, conf string) (*metadata.Service, *brokertest.Clock) {
 	t.Helper()
 	clock := brokertest.NewClock()
-	m := &Service{}
-	require.NoError(t, m.LoadManagers(Alone(brokertest.Settings(t, conf), tables.NewFileMetaLog(fsys, "/store/config", nil), clock.Now)))
+	m := &metadata.Service{}
+	require.NoError(t, m.LoadManagers(metadata.Alone(brokertest.Settings(t, conf), tables.NewFileMetaLog(fsys, "/store/config", nil), clock.Now)))
 	return m, clock
 }
 
@@ -91,7 +92,7 @@ func TestCreateOnSend(t *testing.T) {
 	m, _ := testMeta(t, fsys, "autoCreateTopicEnable=false\n")
 	require.NotNil(t, m.Topics.Get("TBW102"))
 	_, err := m.Topics.CreateOnSend(t.Context(), "T", "TBW102", 4, false)
-	require.ErrorIs(t, err, ErrTopicNotExist)
+	require.ErrorIs(t, err, metadata.ErrTopicNotExist)
 }
 
 // Proves that many senders of one new topic create it once, are all told of it when it is on disk, and

@@ -1,4 +1,4 @@
-package frame
+package frame_test
 
 import (
 	"bytes"
@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/frame"
 	"rmq/internal/watermark"
 	"rmq/message"
 )
@@ -35,17 +36,17 @@ func carrierFor(t require.TestingT, pos, pad int) []byte {
 }
 
 // scannerOf reads log through a window, and borrows from chunks of that size unless it is 0.
-func scannerOf(log []byte, window int, chunk int64) *Scanner {
-	src := Source{Most: window, Read: func(pos int64, b []byte) (int, error) { return copy(b, log[pos:]), nil }}
+func scannerOf(log []byte, window int, chunk int64) *frame.Scanner {
+	src := frame.Source{Most: window, Read: func(pos int64, b []byte) (int, error) { return copy(b, log[pos:]), nil }}
 	if chunk > 0 {
 		src.Lend = func(pos int64) []byte { return log[pos:min(pos-pos%chunk+chunk, int64(len(log)))] }
 	}
-	l := NewFormat(Plain{}, testSegment, new(watermark.Mark))
+	l := frame.NewFormat(frame.Plain{}, testSegment, new(watermark.Mark))
 	return l.Scan(src)
 }
 
 // walked returns the positions of the records that Walk and Resume find.
-func walked(c *Scanner, end int64) (found []int) {
+func walked(c *frame.Scanner, end int64) (found []int) {
 	for pos := int64(0); pos < end; {
 		var err error
 		pos, err = c.Walk(pos, end, true, func(pos int64, _ *message.Record) bool {
@@ -60,11 +61,11 @@ func walked(c *Scanner, end int64) (found []int) {
 }
 
 // stepped returns the positions of the records that a Cursor finds.
-func stepped(t *rapid.T, s *Scanner, end int64) (found []int) {
-	c := &Cursor{Scanner: s, Limit: func() int64 { return end }}
+func stepped(t *rapid.T, s *frame.Scanner, end int64) (found []int) {
+	c := &frame.Cursor{Scanner: s, Limit: func() int64 { return end }}
 	for c.Pos < end {
 		pos, rec, err := c.Next(end)
-		if errors.Is(err, ErrCorruptFrame) {
+		if errors.Is(err, frame.ErrCorruptFrame) {
 			err = c.Skip(t.Context(), end)
 		}
 		require.NoError(t, err)
@@ -82,7 +83,7 @@ func TestScanCorruptLog(t *testing.T) {
 		var records []placed
 		var sound []byte
 		for _, pad := range rapid.SliceOfN(rapid.IntRange(0, 9000), 30, 60).Draw(t, "pads") {
-			if left := testSegment - len(sound)%testSegment; len(carrierFor(t, 0, pad))+BlankBytes > left {
+			if left := testSegment - len(sound)%testSegment; len(carrierFor(t, 0, pad))+frame.BlankBytes > left {
 				sound = append(sound, make([]byte, left)...)
 				message.PutBlank(sound[len(sound)-left:], int32(left))
 			}
@@ -94,7 +95,7 @@ func TestScanCorruptLog(t *testing.T) {
 
 		log := bytes.Clone(sound)
 		for _, r := range rapid.SliceOfN(rapid.SampledFrom(records), 0, 6).Draw(t, "victims") {
-			at := rapid.IntRange(r.from, r.to+BlankBytes-1).Draw(t, "at")
+			at := rapid.IntRange(r.from, r.to+frame.BlankBytes-1).Draw(t, "at")
 			if rapid.IntRange(0, 3).Draw(t, "fault") == 3 {
 				clear(log[at-at%disk.PageBytes:][:disk.PageBytes])
 			} else {
@@ -114,7 +115,7 @@ func TestScanCorruptLog(t *testing.T) {
 		unproven := map[int]bool{}
 		for i, r := range records {
 			lengthsHit := changed(r.from, r.from+bodyAt)+changed(r.forged, r.to) > 0
-			unproven[r.forged] = lengthsHit && changed(records[max(i-1, 0)].from, records[min(i+1, len(records)-1)].to+BlankBytes) > 1
+			unproven[r.forged] = lengthsHit && changed(records[max(i-1, 0)].from, records[min(i+1, len(records)-1)].to+frame.BlankBytes) > 1
 		}
 		proven := func(found []int) []int {
 			return slices.DeleteFunc(slices.Clone(found), func(pos int) bool { return unproven[pos] })

@@ -1,4 +1,4 @@
-package cluster
+package cluster_test
 
 import (
 	"context"
@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/lab/cluster"
 )
 
 // Proves that a cut link delivers what it holds back once bytes pass again, also if the side that sent it has gone meanwhile
@@ -18,7 +20,7 @@ func TestLinkDeliversWhatItHolds(t *testing.T) {
 		var lc net.ListenConfig
 		l, err := lc.Listen(t.Context(), "tcp", "127.0.0.1:0")
 		require.NoError(t, err)
-		k, err := NewLink(context.Background(), "127.0.0.1:0", l.Addr().String())
+		k, err := cluster.NewLink(context.Background(), "127.0.0.1:0", l.Addr().String())
 		require.NoError(t, err)
 		var d net.Dialer
 		client, err := d.DialContext(t.Context(), "tcp", k.Addr())
@@ -26,7 +28,7 @@ func TestLinkDeliversWhatItHolds(t *testing.T) {
 		server, err := l.Accept()
 		require.NoError(t, err)
 
-		k.Set(LinkState{Hole: true})
+		k.Set(cluster.LinkState{Hole: true})
 		for range 3 { // the first write to a closed connection still succeeds
 			_, err = client.Write([]byte("ack"))
 			require.NoError(t, err)
@@ -34,7 +36,7 @@ func TestLinkDeliversWhatItHolds(t *testing.T) {
 		_, err = server.Write([]byte("bye"))
 		require.NoError(t, err)
 		require.NoError(t, server.Close())
-		k.Set(LinkState{})
+		k.Set(cluster.LinkState{})
 		got, _ := io.ReadAll(client) // the connection may end with a reset
 		require.Equal(t, "bye", string(got))
 
@@ -50,7 +52,7 @@ func TestLinkWithSmallMTU(t *testing.T) {
 	l, err := lc.Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer l.Close()
-	k, err := NewLink(t.Context(), "127.0.0.1:0", l.Addr().String())
+	k, err := cluster.NewLink(t.Context(), "127.0.0.1:0", l.Addr().String())
 	require.NoError(t, err)
 	defer k.Close()
 	k.LimitMTU(100)

@@ -1,4 +1,4 @@
-package fault
+package fault_test
 
 import (
 	"os"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/fault"
 	"rmq/internal/lab/labtest"
 )
 
@@ -21,10 +22,10 @@ func TestRunsBelongToOneBuild(t *testing.T) {
 		require.NoError(t, err, "%s", out)
 	}
 	addRun := func() int {
-		all, err := Load(".")
+		all, err := fault.Load(".")
 		require.NoError(t, err)
-		r := all.For("F01", "nA", Environment{Commit: Build(t.Context())})
-		r.Add(&Run{})
+		r := all.For("F01", "nA", fault.Environment{Commit: fault.Build(t.Context())})
+		r.Add(&fault.Run{})
 		require.NoError(t, all.Save(r))
 		return r.Runs
 	}

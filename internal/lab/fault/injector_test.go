@@ -1,4 +1,4 @@
-package fault
+package fault_test
 
 import (
 	"errors"
@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/fault"
 )
 
 // Proves that a node which does not end when it is asked to is an error of the event, and is killed: nothing waits for it for ever.
@@ -22,7 +23,7 @@ func TestNodeThatDoesNotStop(t *testing.T) {
 		}
 		return nil
 	}))
-	x := Injector{Cluster: &cluster.Cluster{Spec: cluster.Spec{Repl: "raft"}}, Wait: 10 * time.Millisecond}
+	x := fault.Injector{Cluster: &cluster.Cluster{Spec: cluster.Spec{Repl: "raft"}}, Wait: 10 * time.Millisecond}
 	require.ErrorIs(t, x.Replace(t.Context(), &cluster.Node{Process: p}), cluster.ErrKilled)
 	require.False(t, p.Running())
 }

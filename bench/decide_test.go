@@ -114,6 +114,7 @@ func decide(t *testing.T, p Plan) (run *results.Run, verdicts []results.Decision
 
 // Turns find 15 % at the first look on a machine whose speed swings by two times, and never overlap.
 func TestTurnsCancelDrift(t *testing.T) {
+	labtest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		m := &machine{latency: func(side int, at time.Duration) time.Duration {
 			return time.Duration(float64(ms(2, 2/0.85)(side, at)) * (1.5 + 0.5*math.Sin(at.Seconds())))
@@ -131,6 +132,7 @@ func TestTurnsCancelDrift(t *testing.T) {
 
 // The waits between turns are in no figure.
 func TestTurnsKeepFigures(t *testing.T) {
+	labtest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		m := &machine{latency: ms(3, 3)}
 		p := m.question(t, 2, "")
@@ -183,6 +185,7 @@ func TestBudget(t *testing.T) {
 
 // An interrupted turn ends all sides, and the run resumes within that round.
 func TestInterruptedTurn(t *testing.T) {
+	labtest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		p := (&machine{latency: ms(2, 4)}).question(t, 2, "max")
 		ctx, cancel := context.WithTimeout(t.Context(), 3500*time.Millisecond)
@@ -218,6 +221,7 @@ func TestFailingSide(t *testing.T) {
 
 // A slow side gets longer turns or a longer measurement from the first round on, but a repetition hides no loss.
 func TestSlowSide(t *testing.T) {
+	labtest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		for latency, turnS := range map[float64]float64{12: 0.25, 430: 0} {
 			p := (&machine{latency: ms(4, latency)}).question(t, 2, "max")
@@ -266,6 +270,7 @@ func TestMeasuredAlone(t *testing.T) {
 
 // Each side keeps or misses any percentile at a fixed rate. One stall takes more rounds, and is no miss.
 func TestObjectiveAtRate(t *testing.T) {
+	labtest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		sent := map[int]int{}
 		m := &machine{latency: func(side int, _ time.Duration) time.Duration {
@@ -292,6 +297,7 @@ func TestObjectiveAtRate(t *testing.T) {
 
 // Beside a rival only one round has the latency at half of full speed.
 func TestRivalsHaveLatencyOnce(t *testing.T) {
+	labtest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		m := &machine{latency: ms(4, 5)}
 		m.can.Keeps = func(c results.Cell) (string, int64) { return c.ID(), 1 }

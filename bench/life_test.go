@@ -99,6 +99,7 @@ func keeping(t *testing.T, latencies ...float64) (*memoryLogs, Plan) {
 
 // Proves that compared cells get one load in every round, by any method, and that a named share stays one of their own.
 func TestEqualLoad(t *testing.T) {
+	labtest.Long(t)
 	for name, change := range map[string]func(*Plan){
 		"budget": func(*Plan) {},
 		"turns":  func(p *Plan) { p.Budget, p.Turns = 0, true },
@@ -122,6 +123,7 @@ func TestEqualLoad(t *testing.T) {
 
 // Proves that a curve rises to the limit of its own cell, that its messages are audited, and that cells share their floors.
 func TestCurvesAndFloors(t *testing.T) {
+	labtest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		m, p := keeping(t, 2, 5)
 		p.Budget = 0

@@ -75,6 +75,7 @@ func searched(t *testing.T, f *tunable, change func(*Plan)) (*results.Search, *r
 
 // Proves that the best of the declared settings is found once and used in every block, at full speed and on a schedule.
 func TestSearchFindsTheBest(t *testing.T) {
+	labtest.Long(t)
 	for _, rate := range []string{"max", "2000"} {
 		synctest.Test(t, func(t *testing.T) {
 			fast := map[string]string{"fast": "yes"}
@@ -115,6 +116,7 @@ func TestSearchRepeatsAStalledTry(t *testing.T) {
 
 // Proves that one try does not decide a search: neither a lucky one, nor that of a cold server.
 func TestSearchOutlastsOneOddTry(t *testing.T) {
+	labtest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		fast := map[string]string{"fast": "yes"}
 		search, _ := searched(t, &tunable{settings: []map[string]string{fast}, first: 350 * time.Microsecond}, nil)
@@ -143,6 +145,7 @@ func TestCappingLingerIsReported(t *testing.T) {
 
 // Proves that a row loses its rank below 0.9 of what the system's own tool gets, but not for one bad turn or a tool that fails.
 func TestReferee(t *testing.T) {
+	labtest.Long(t)
 	for name, c := range map[string]struct {
 		turns    []float64 // rmqbench gets 8000
 		unranked string
@@ -243,6 +246,7 @@ func TestSettingsAreKept(t *testing.T) {
 
 // Proves that a tool which gets more from a rival is one more side in each round, with a verdict of its own.
 func TestToolIsASide(t *testing.T) {
+	labtest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		p := (&machine{latency: ms(0.5)}).question(t, 1, "max")
 		p.Drivers["ours"] = p.Drivers["fake"]

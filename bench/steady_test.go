@@ -79,6 +79,7 @@ func TestSteadyAudit(t *testing.T) {
 // Proves that producers at full speed do not let retention overtake a slow consumer, and that each connection keeps its
 // own messages in flight.
 func TestSteadyProducersWait(t *testing.T) {
+	labtest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		f := &fanOut{}
 		f.send = func(ops []*Op) { after(quickly(), ops) }

@@ -46,12 +46,10 @@ func (s *replicaSet) awaitRoutes(a *client.Admin) {
 // Proves that no node of a second log with a higher epoch gets the name, also not while the first changes its leader; that
 // health lists them all; and that they register once the first is gone, until that returns.
 func TestNameBelongsToOneLog(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	for _, modes := range [][2]string{{"raft", "raft"}, {"raft", "pair"}, {"pair", "raft"}, {"pair", "pair"}} {
 		t.Run(modes[0]+" and "+modes[1], func(t *testing.T) {
-			if modes != [2]string{"pair", "raft"} {
-				labtest.Long(t)
-			}
 			t.Parallel()
 			nameServer := startWitness(t)
 			a := adminAt(t, nameServer)

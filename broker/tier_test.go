@@ -172,6 +172,7 @@ func TestTierReads(t *testing.T) {
 
 // Proves that a bucket that hangs delays no send, no read from the disk and no scrape, and moves no consumer.
 func TestTierHangs(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	s3, dir := s3test.Start(t), t.TempDir()
 	b := startBroker(t, Options{Settings: tiered(t, s3, dir)})
@@ -205,6 +206,7 @@ func TestTierHangs(t *testing.T) {
 // Proves that a bucket which is away until the disk is full makes the broker reject sends, also after a restart, and that
 // no acknowledged message is lost.
 func TestTierAwayUntilDiskIsFull(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	s3, disk := s3test.Start(t), vfstest.NewHeap()
 	disk.SetClock(time.Now)
@@ -243,6 +245,7 @@ func TestTierAwayUntilDiskIsFull(t *testing.T) {
 // Proves that wrong settings end a first start with one line, that no secret is shown, and that a store does not silently
 // go on without its bucket.
 func TestTierSettings(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	s3, dir := s3test.Start(t), t.TempDir()
 	startFails := func(s *Settings) string {
@@ -568,6 +571,7 @@ func TestRestore(t *testing.T) {
 // Proves that a node which has not got the keys yet says so, is not promoted, moves no consumer past messages in the bucket,
 // and keeps the log that is not uploaded.
 func TestTierNodeWithoutKeys(t *testing.T) {
+	labtest.Long(t)
 	t.Parallel()
 	s3, keys := s3test.Start(t), nodesOf(t, "pair")
 	nodes := startNodes(t, []*Settings{

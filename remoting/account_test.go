@@ -61,6 +61,7 @@ func TestConnectionsAnAddress(t *testing.T) {
 // Proves that a client that asks without pause has as many requests served as the limit says, over all its connections, and is
 // told why the others are refused, while a quiet one at the same address, and another user, have all of theirs served.
 func TestRequestsASecond(t *testing.T) {
+	labtest.Long(t)
 	const limit, seconds = 200, 5
 	for name, users := range map[string][4]string{
 		"by address": {}, "by user": {"loop", "loop", "quiet", "other"},
@@ -122,6 +123,7 @@ func TestRequestsASecond(t *testing.T) {
 
 // Proves that the limit is a rate: a client that asks without pause gets one burst, and then its share in every tenth of a second.
 func TestLimitIsARate(t *testing.T) {
+	labtest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		s, _, c := pipe(t, remoting.ServerOptions{Handler: handlerFuncs{serve: echo}}, remoting.ClientOptions{})
 		s.Limit(remoting.ClientLimits{Requests: 100})

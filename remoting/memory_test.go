@@ -33,6 +33,7 @@ func heapAfterGC() uint64 {
 // Proves that connections that were used and are idle now own no buffers: at both ends together below 4 KiB of heap and
 // 2 × 8 KiB of stack each.
 func TestIdleConnectionsAreCheap(t *testing.T) {
+	labtest.Long(t)
 	labtest.NeedsTuned(t)
 	const n = 1000
 	s, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: echo}})
@@ -185,6 +186,7 @@ func TestFatHeaders(t *testing.T) {
 // Proves that connections which send large requests at once are read one after the other where all together would take too
 // much memory, that small requests are served meanwhile, and that one which all but stops in the middle does not hold up the others.
 func TestLargeRequestsTakeTurns(t *testing.T) {
+	labtest.Long(t)
 	const size, peers = 3 << 20, 8
 	_, addr := newServer(t, remoting.ServerOptions{
 		MaxReading: 4 << 20, SlowTimeout: 2 * time.Second, Tick: 10 * time.Millisecond,

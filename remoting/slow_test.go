@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
@@ -176,6 +177,7 @@ func TestBusy(t *testing.T) {
 // Proves that many slow peers together hold no more than MaxUnsentAll and 256 KiB each, that the handler can see which are
 // full, that all get every answer once they read, and that those who leave are not counted any more.
 func TestSlowReadersTogether(t *testing.T) {
+	labtest.Long(t)
 	const all, peers, size, n = 4 << 20, 32, 128 << 10, 100
 	body := make([]byte, size)
 	var served, full atomic.Int64

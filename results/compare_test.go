@@ -85,6 +85,7 @@ func TestExitCodes(t *testing.T) {
 // Proves that differing options come out by name with both values, and that a factor with one level
 // on each side does not keep the cells apart.
 func TestDifferingOptionsAndMatching(t *testing.T) {
+	labtest.Long(t)
 	a := resultstest.Options{Cells: resultstest.Matrix([]string{"sync"}, []int{1, 8}, []int{64}), Reps: 7}
 	b := a
 	b.Cells = resultstest.Matrix([]string{"sync"}, []int{1, 8}, []int{64})
@@ -143,6 +144,7 @@ func TestInvalidRepetitionsStayOut(t *testing.T) {
 
 // Proves that another seed makes the comparison unpaired and says so, and what else is warned of.
 func TestWarnings(t *testing.T) {
+	labtest.Long(t)
 	a := resultstest.Options{Cells: resultstest.Matrix([]string{"sync"}, []int{1, 8, 64}, []int{64}), Reps: 3, Label: "smoke"}
 	b := a
 	b.Seed, b.Label = 4, ""
@@ -174,6 +176,7 @@ func TestParseMetrics(t *testing.T) {
 // Proves that effects within one run are paired by block, oriented, and marked where the sides
 // promise different things.
 func TestEffects(t *testing.T) {
+	labtest.Long(t)
 	cells := resultstest.Matrix([]string{"async", "sync"}, []int{1, 256}, []int{64})
 	r := load(t, write(t, resultstest.Options{Cells: cells, Reps: 6}))
 	tput, err := results.MetricByName("tput")
@@ -207,6 +210,7 @@ func TestEffects(t *testing.T) {
 
 // Proves that two levels of one run can be set against each other, and that modes which survive the same failures are ranked.
 func TestCompareTwoLevels(t *testing.T) {
+	labtest.Long(t)
 	cells := resultstest.Replicated([]string{"sync"}, []string{"none", "async", "sync", "raft"}, []int{1})
 	run := load(t, write(t, resultstest.Options{Cells: cells, Reps: 6, DurS: 1, Edit: func(r *results.Rep) {
 		if r.Cell.Repl == "raft" {

@@ -6,12 +6,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 	"rmq/results/resultstest"
 )
 
 // Proves that a failed check gets a warning only if it is large and in half of the rounds.
 func TestDistortions(t *testing.T) {
+	labtest.Long(t)
 	for want, edit := range map[string]func(r *results.Result, size float64){
 		"Other work": func(r *results.Result, size float64) { r.Resources.ForeignCPUS = new(size * r.MeasuredS) },
 		"swapping":   func(r *results.Result, size float64) { r.Resources.SwapInOut = new(int64(size * 1000)) },

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 	"rmq/results/resultstest"
 )
@@ -15,6 +16,7 @@ import (
 // Proves that runs of a block each become one run with all blocks, in order and readable to the last file, and that it
 // pairs with another one made so. Runs of another matrix, and no runs at all, are refused.
 func TestJoin(t *testing.T) {
+	labtest.Long(t)
 	dir := t.TempDir()
 	joined := func(name string, speed float64) *results.Run {
 		var parts []*results.Store

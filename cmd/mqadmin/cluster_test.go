@@ -36,7 +36,7 @@ var rewrite = flag.Bool("rewrite", false, "write what commands print into the sc
 // ends, and what then is true. Scripts are in testdata/cluster.
 func TestClusterScripts(t *testing.T) {
 	// Each command is a process, so the first tier has only the main families.
-	often := []string{"access", "apply", "consumer", "health", "message", "topic"}
+	often := []string{"consumer", "health", "message", "topic"}
 	testscript.Run(t, testscript.Params{
 		Dir:           filepath.Join("testdata", "cluster"),
 		UpdateScripts: *rewrite,

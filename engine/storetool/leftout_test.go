@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/format"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -115,6 +116,7 @@ func (f flakyFile) ReadAt(b []byte, off int64) (int, error) {
 
 // Proves that a repair either fails or keeps every record when reads of a sound log go wrong for a while.
 func TestRepairWithPassingFaults(t *testing.T) {
+	labtest.Long(t)
 	x := scrubbed(t, true)
 	for name, spoil := range map[string]func(b []byte) (int, error){
 		"error":   func([]byte) (int, error) { return 0, vfs.ErrIO },

@@ -19,6 +19,7 @@ import (
 	"rmq/engine"
 	"rmq/engine/format"
 	"rmq/engine/internal/enginetest"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -238,6 +239,7 @@ func usedSlot(t testing.TB, fsys vfs.FS, name string) int64 {
 
 // Files that are missing, misnamed or of another size are named, and repair makes a store without them.
 func TestFileDamage(t *testing.T) {
+	labtest.Long(t)
 	h, _ := made(t, 300)
 	create := func(name, text string) func(*testing.T, *vfstest.Heap) {
 		return func(t *testing.T, h *vfstest.Heap) {

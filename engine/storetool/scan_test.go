@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -62,6 +63,7 @@ func TestScanOfAPeriod(t *testing.T) {
 
 // A broker overtakes the scan after any one of its reads. That causes no gap, and is no corruption.
 func TestScanBesideAWriter(t *testing.T) {
+	labtest.Long(t)
 	for read, overtaken := 0, true; overtaken; read++ {
 		h := vfstest.NewHeap()
 		o := small(h, "store")

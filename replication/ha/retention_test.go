@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -81,6 +82,7 @@ func TestFarBehind(t *testing.T) {
 // Proves that a slave which starts its log again needs no room for the log that it gives up, since its master has had all of that, and
 // that it comes back from a power cut at any moment meanwhile.
 func TestFarBehindOnFullDisk(t *testing.T) {
+	labtest.Long(t)
 	m := master(t, expires)
 	p := newLink(t, m)
 	s := newNode(t, "a:1", func(o *Options) { o.Slave, o.Master = true, p.Addr() })

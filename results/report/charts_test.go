@@ -56,6 +56,7 @@ func TestChartDropsNoSetting(t *testing.T) {
 
 // Proves that charts at fixed rates show latency with its percentile and its spread, and name a load that was too high.
 func TestChartsAtFixedRates(t *testing.T) {
+	labtest.Long(t)
 	r := open(t, known(3, p99("async none rate=8000", 1, 2, 3), perS("sync none rate=8000", 2)))
 	require.Regexp(t, `class="interval".*"value"[^>]*>2 ms<.*"value"[^>]*>not sustained<`, chartOf(t, r, "p99 latency"))
 
@@ -71,6 +72,7 @@ func TestChartsAtFixedRates(t *testing.T) {
 
 // Proves that the published picture admits all that the tables do, and that a system has its colour in every chart.
 func TestChartsOfSystems(t *testing.T) {
+	labtest.Long(t)
 	o := known(3, perS("async none driver=kafka", 50), perS("async none", 80, 100, 150),
 		is("async none driver=nats", truth{PerS: 9e5, Broken: true}), perS("async none driver=a", 2), perS("async none driver=b", 1))
 	o.Manifest = func(m *results.Manifest) {

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/perf/benchfmt"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 	"rmq/results/report"
 	"rmq/results/resultstest"
@@ -67,6 +68,7 @@ func TestExportBenchstat(t *testing.T) {
 // Proves that there are a value for each setting and the range of its runs, in the fields of Bencher and of
 // github-action-benchmark.
 func TestExportForTrackers(t *testing.T) {
+	labtest.Long(t)
 	type metric struct {
 		Value float64 `json:"value"`
 		Lower float64 `json:"lower_value"`

@@ -94,6 +94,7 @@ func TestHTMLFetchesNothing(t *testing.T) {
 
 // Proves that links to raw data lead to files that exist.
 func TestHTMLRawDataLinks(t *testing.T) {
+	labtest.Long(t)
 	s, err := resultstest.Write(filepath.Join(t.TempDir(), "run"), quick())
 	require.NoError(t, err)
 	r, err := report.New(s)

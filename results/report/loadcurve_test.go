@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 	"rmq/results/report"
 	"rmq/results/resultstest"
@@ -74,6 +75,7 @@ func withCurve(o resultstest.Options) resultstest.Options {
 // Proves that a matrix has the curves of all modes and the floor in one chart for each percentile and number of topics,
 // and their points in the details.
 func TestCurvesOfMatrix(t *testing.T) {
+	labtest.Long(t)
 	t.Setenv("COLUMNS", "200")
 	r := open(t, withFloor(withCurve(atEqualLoad(1, 256))))
 	for _, title := range []string{"p50 latency over load: 1 topic", "p99 latency over load: 256 topics"} {
@@ -87,6 +89,7 @@ func TestCurvesOfMatrix(t *testing.T) {
 
 // Proves that the settings of one mode are the curves, and that nine of them take two charts.
 func TestManyCurves(t *testing.T) {
+	labtest.Long(t)
 	o := withCurve(atEqualLoad(1, 2, 3, 4, 5, 6, 7, 8, 9))
 	o.Cells = o.Cells[:9]
 	o.Reps = 1

@@ -6,12 +6,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 	"rmq/results/resultstest"
 )
 
 // Proves that a large fall within one round, and steal time in most, mark their figures, and that noise does not.
 func TestMarks(t *testing.T) {
+	labtest.Long(t)
 	with := func(percent int, stolenCores ...float64) string {
 		return written(t, open(t, edited(atEqualLoad(1), func(r *results.Rep) {
 			if r.Cell.Flush == "async" {

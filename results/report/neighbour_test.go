@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 	"rmq/results/report"
 	"rmq/results/resultstest"
@@ -31,6 +32,7 @@ func ofNeighbours(t *testing.T, outcomes ...outcome) *report.Renderer {
 
 // Proves that each shape of a report shows the modest producer with its spread, and the bulk job's latency only by that name.
 func TestNeighbourInEveryShape(t *testing.T) {
+	labtest.Long(t)
 	t.Setenv("COLUMNS", "200")
 	first := is("async none"+neighbour, beside(4, 0), beside(8, 5), beside(12, 0))
 	for name, outcomes := range map[string][]outcome{

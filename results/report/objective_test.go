@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 	"rmq/results/report"
 )
@@ -22,6 +23,7 @@ var missed = truth{PerS: 9e5, SearchedPerS: 100, P99US: 12_000}
 
 // Proves that with an objective the advice goes by the rate that keeps it, and not by full speed.
 func TestAdviceOnObjectiveIsTrue(t *testing.T) {
+	labtest.Long(t)
 	const killed = "To survive a killed process with p99 within 10ms: async flush"
 	lost := kept(100, 90)
 	lost.Broken = true
@@ -67,6 +69,7 @@ func TestAdviceOnObjectiveIsTrue(t *testing.T) {
 
 // Proves that tables, chart, sentences and exports have the rate that keeps the objective.
 func TestObjectiveIsShown(t *testing.T) {
+	labtest.Long(t)
 	const cell = "async none" + objective + " x="
 	r := open(t, known(6, is(cell+"a", kept(100, 80)), is(cell+"b", kept(100, 20)), is(cell+"c", missed)))
 	t.Setenv("COLUMNS", "120")

@@ -57,6 +57,7 @@ func compared(t *testing.T) *results.Store {
 
 // Proves that a comparison shows what consumers got, where there were some.
 func TestSystemsWithConsumers(t *testing.T) {
+	labtest.Long(t)
 	st := compared(t)
 	run, err := st.Load()
 	require.NoError(t, err)
@@ -105,6 +106,7 @@ func TestPictureOfEndToEndLatency(t *testing.T) {
 // Proves the screen and the Markdown of a run that compares systems: a table for each durability class, the fastest
 // first, with a row for what could not be measured.
 func TestSystems(t *testing.T) {
+	labtest.Long(t)
 	r, err := report.New(compared(t))
 	require.NoError(t, err)
 	var b bytes.Buffer
@@ -154,6 +156,7 @@ func TestPublishNothingUnfair(t *testing.T) {
 // Proves that a comparison becomes a page with every system, what was not measured, and the command, and an image that
 // stands alone; and that a run which is not whole does not.
 func TestPublish(t *testing.T) {
+	labtest.Long(t)
 	st := compared(t)
 	r, err := report.New(st)
 	require.NoError(t, err)

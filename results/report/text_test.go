@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 	"rmq/results/report"
 	"rmq/results/resultstest"
@@ -158,6 +159,7 @@ func atEqualLoad(topics ...int) resultstest.Options {
 
 // Proves that a matrix begins with throughput, p50 and p99 of each cell, and names the load of the latencies.
 func TestLoadIsNamed(t *testing.T) {
+	labtest.Long(t)
 	t.Setenv("COLUMNS", "200")
 	with := func(edit func(*results.Rep)) string { return written(t, open(t, edited(atEqualLoad(1), edit)).Text) }
 	require.Regexp(t, `^.*\n\nasync flush +40 k\n.*\n +p50 300 µs\n +p99 900 µs\n(?s:.*)at an offered load of 10 k msg/s`, with(func(*results.Rep) {}))

@@ -159,6 +159,7 @@ func TestAdviceIsTrue(t *testing.T) {
 
 // Proves the sentences on outliers and on figures that must not be used.
 func TestTroublesAreTrue(t *testing.T) {
+	labtest.Long(t)
 	const cell = "async none rate=8000 x="
 	lost := truth{PerS: 1e5, P99US: 9e6, Broken: true}
 	run := known(2, p99(cell+"a", 1, 5), is(cell+"b", lost, truth{PerS: 1e5}), is(cell+"c", truth{PerS: 2000, P99US: 9e6}))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/results"
 	"rmq/results/report"
 	"rmq/results/resultstest"
@@ -33,6 +34,7 @@ func edited(o resultstest.Options, edit func(*results.Rep)) resultstest.Options 
 
 // Proves that a pair has the same verdict, ratio and interval in every output.
 func TestOneVerdictEverywhere(t *testing.T) {
+	labtest.Long(t)
 	t.Setenv("COLUMNS", "200")
 	const a, b, fixed = "async none", "async none driver=kafka", " rate=1000"
 	for want, run := range map[string]resultstest.Options{
@@ -111,6 +113,7 @@ func TestQuickFitsOneScreen(t *testing.T) {
 
 // Proves that a terminal cuts a long list of verdicts, but not the regression at its end.
 func TestManyVerdicts(t *testing.T) {
+	labtest.Long(t)
 	var cells []outcome
 	for i, rate := range []float64{100, 100, 100, 100, 100, 100, 100, 50} {
 		cells = append(cells, perS(fmt.Sprint("async none flushIntervalCommitLog=", i), rate))
@@ -150,6 +153,7 @@ func TestFewRounds(t *testing.T) {
 
 // Proves that a larger budget is advised only for a verdict that would get more rounds.
 func TestAdviceOnBudget(t *testing.T) {
+	labtest.Long(t)
 	advised := func(noisyP99 bool, config map[string]string) bool {
 		o := edited(known(4, p99("async none rate=1000 x=1", 9), p99("async none rate=1000 x=2", 90)), func(r *results.Rep) {
 			if l := &r.Open.Latency.Response; r.Cell.Extra["x"] == "2" && r.Block%2 == 0 {

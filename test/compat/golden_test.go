@@ -9,6 +9,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/lab/labtest"
 )
 
 // TestGoldenOpens proves that our engine opens directories which Apache wrote, stopped cleanly or
@@ -87,6 +89,7 @@ func contents(t *testing.T, dir string) map[string]string {
 // creating a file and giving it its size: a file of no bytes at the end of the log, of a queue, of
 // the index. 5.x removes such a file, 4.9 refuses the directory.
 func TestFilesMadeButNotSized(t *testing.T) {
+	labtest.Long(t)
 	for _, kind := range []string{"commitlog", "consumequeue/TopicA/0", "consumequeue/TopicNew/0", "index"} {
 		t.Run(kind, func(t *testing.T) {
 			g := Goldens[1]

@@ -55,6 +55,7 @@ func TestConsoleTraces(t *testing.T) {
 // Proves that producers and consumers are listed with their connections and found by each part of them, and that a consumer says what it
 // is doing, with its stacks when it is asked for them.
 func TestConsoleClients(t *testing.T) {
+	labtest.Long(t)
 	c := startCluster(t, "broker-a", "broker-b")
 	v := c.visit()
 	c.fill()
@@ -83,6 +84,7 @@ func TestConsoleClients(t *testing.T) {
 // Proves that users and their policies are made, changed and deleted at every broker, that no page has a password, and that a name with
 // markup stays text.
 func TestConsoleUsers(t *testing.T) {
+	labtest.Long(t)
 	c := startCluster(t, "broker-a", "broker-b")
 	v := c.visit()
 	require.Contains(t, v.page("/users"), "Access control is off")

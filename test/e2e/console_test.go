@@ -209,6 +209,7 @@ func TestConsoleTopics(t *testing.T) {
 
 // Proves that a group is shown with its members and its lag in each queue, and goes where it is moved to.
 func TestConsoleGroups(t *testing.T) {
+	labtest.Long(t)
 	c := startCluster(t, "broker-a")
 	v := c.visit()
 	c.fill()
@@ -255,6 +256,7 @@ func (v *visitor) links(path string) (out []string) {
 
 // Proves that messages are found by either id, by key and by time, are shown whole and as text, and can be sent again.
 func TestConsoleMessages(t *testing.T) {
+	labtest.Long(t)
 	c := startCluster(t, "broker-a", "broker-b")
 	v := c.visit()
 	c.fill()
@@ -391,6 +393,7 @@ func TestConsoleDeadLetters(t *testing.T) {
 
 // Proves that the configuration of each node is shown with where its values are from, and that a live key changes.
 func TestConsoleConfig(t *testing.T) {
+	labtest.Long(t)
 	c := startCluster(t, "broker-a")
 	v := c.visit()
 	addr := c.brokers["broker-a"].Addr

@@ -6,20 +6,25 @@ import (
 	"rmq/internal/vfs"
 )
 
-// A developer's disk may be above the 90 % at which a store rejects messages. So a package whose tests have a store on the
-// real disk imports this one. Later tiers see the true figures, as their programs do.
+// A developer's disk may be above the 90 % at which a store rejects messages, or lack the gigabytes that a benchmark plans
+// for and does not write. So a package whose tests use the real disk imports this one. Later tiers see the true figures, as
+// their programs do.
 func init() {
 	if firstTier() {
 		vfs.OS = halfEmpty{vfs.OS}
 	}
 }
 
-// halfEmpty has the free space of the disk, and at most as much in use.
+var realDisk = vfs.OS
+
+// halfEmpty reports a large disk that is half empty.
 type halfEmpty struct{ vfs.FS }
 
 func (fsys halfEmpty) Usage(name string) (vfs.Usage, error) {
 	u, err := fsys.FS.Usage(name)
-	u.Total = min(u.Total, u.Free+u.Avail)
+	u.Total = 128 << 30
+	u.Free = u.Total / 2
+	u.Avail = u.Free
 	return u, err
 }
 
@@ -27,7 +32,7 @@ func (fsys halfEmpty) Usage(name string) (vfs.Usage, error) {
 // TestMain of a package that makes many stores, and depends on no property of a disk: it saves a quarter of their CPU time.
 func InMemory() {
 	const dir, room = "/dev/shm", 2 << 30
-	if u, err := vfs.OS.Usage(dir); err != nil || u.Avail < room || !firstTier() || os.Getenv("TMPDIR") != "" {
+	if u, err := realDisk.Usage(dir); err != nil || u.Avail < room || !firstTier() || os.Getenv("TMPDIR") != "" {
 		return
 	}
 	if probe, err := os.MkdirTemp(dir, ""); err == nil && os.Remove(probe) == nil {

@@ -9,6 +9,7 @@ import (
 
 	"rmq/engine/internal/enginetest"
 	"rmq/engine/internal/layout"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 )
 
@@ -39,6 +40,7 @@ func (f countingFile) ReadAt(p []byte, off int64) (int, error) {
 // Proves that a start after a reboot reads no written zeros if the stop was clean. After a crash it skips the blocks that are only
 // reserved, and still finds a stale page among them.
 func TestStartSkipsEmptySpace(t *testing.T) {
+	labtest.Long(t) // it reserves 1 GiB
 	if !vfs.Tuned {
 		t.Skip("holes may be read like other zeros")
 	}

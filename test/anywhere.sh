@@ -15,7 +15,7 @@ user=65534
 work=$PWD/bin/anywhere
 mkdir -p "$work/cache"
 
-truncate -s 20G "$work/image"
+truncate -s 40G "$work/image"
 mkfs.ext4 -q -F -m 0 -E lazy_journal_init=1 "$work/image"
 mount -o loop,noinit_itable "$work/image" /srv
 rm "$work/image"

@@ -15,8 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
-	"rmq/internal/lab/labtest"
 	"rmq/engine"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 
 	"rmq/engine"
+	"rmq/internal/quota"
 	"rmq/message"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -18,6 +19,7 @@ type Error struct {
 	Remark string
 	Leader string // where clients reach the leader of the group; "" if it does not matter or is not known
 	Term   int64  // of that leader
+	Limit  int64  // maxMessageSize, if the request has exceeded it
 }
 
 func (r *Error) Error() string { return r.Remark }
@@ -33,6 +35,9 @@ func (r *Error) Answer(req *protocol.Command) *protocol.Command {
 	if r.Leader != "" {
 		resp.Add(protocol.ExtLeaderAddr, r.Leader)
 		resp.AddInt(protocol.ExtLeaderTerm, r.Term)
+	}
+	if r.Limit > 0 {
+		resp.AddInt(quota.ExtMaxMessageSize, r.Limit)
 	}
 	return resp
 }

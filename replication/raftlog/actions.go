@@ -49,6 +49,7 @@ func (n *Node) peer(p leadership.Peer) *transport.Peer {
 
 var handOverFailures = map[leadership.Reason]string{
 	leadership.Corrupt:   "the member does not take over",
+	leadership.Full:      "the member with room does not take over",
 	leadership.Slow:      "the faster member does not take over",
 	leadership.Preferred: "the preferred leader does not take over",
 }
@@ -61,6 +62,9 @@ func (n *Node) handOver(a leadership.HandOver) (ended bool) {
 	}
 	if c, ok := n.Unrepaired(); ok && a.Why == leadership.Corrupt {
 		n.o.Logger.Warn("this node cannot repair its log and hands over the lead", "to", a.To.ID, "pos", c.Pos, "error", c.Err)
+	}
+	if a.Why == leadership.Full {
+		n.o.Logger.Warn("the disk of this leader is full: it hands over the lead", "to", a.To.ID)
 	}
 
 	ctx, cancel := context.WithTimeout(t.ctx, n.o.times.drain+2*n.heartbeat()+n.state.Load().VoteTime)

@@ -154,11 +154,17 @@ func (n *Node) vitals() transport.Vitals {
 
 // watchStore reads the faults of the engine for [Node.step]. That takes a lock which a truncation holds over its I/O.
 func (n *Node) watchStore(ctx context.Context) error {
+	hadRoom := time.Now()
 	for now := range run.Ticks(ctx, n.o.times.tick()) {
 		refusal := n.Store.Refusal()
 		f := leadership.Faults{Failed: errors.Is(refusal, engine.ErrPoisoned)}
 		if still, ok := errors.AsType[*engine.StandstillError](refusal); ok {
 			f.Standstill = leadership.Fault{Err: still, Age: now.Sub(still.Since)}
+		}
+		if _, nearlyFull := errors.AsType[*engine.DiskLevelError](refusal); nearlyFull || engine.IsFull(refusal) {
+			f.Full = leadership.Fault{Err: refusal, Age: now.Sub(hadRoom)}
+		} else {
+			hadRoom = now
 		}
 		if c, ok := n.Unrepaired(); ok {
 			f.Corruption = leadership.Fault{Err: c.Err, Age: n.Options().Clock().Sub(c.Since)}

@@ -35,6 +35,7 @@ type Reason string
 // The reasons, most urgent first.
 const (
 	Corrupt   Reason = "corrupt"
+	Full      Reason = "full"
 	Slow      Reason = "slow"
 	Preferred Reason = "preferred"
 )

@@ -138,7 +138,7 @@ func (m *Machine) review() {
 func (m *Machine) state() State {
 	staysOut := m.stalled != nil || m.impaired.Part != "" || m.declines || m.o.Now.Before(m.restsUntil)
 	// These only decide between successors. To abstain for them would delay an election.
-	secondChoice := m.o.Disk.Corruption.Err != nil || m.outpaced(m.o.Speed)
+	secondChoice := m.o.Disk.Corruption.Err != nil || m.o.Disk.Full.Err != nil || m.outpaced(m.o.Speed)
 	return State{
 		Stalled:  m.stalled,
 		Impaired: m.impaired,

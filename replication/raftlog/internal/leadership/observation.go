@@ -17,7 +17,7 @@ type Times struct {
 	Stall      time.Duration // how long a disk may stall, at least
 	Stuck      time.Duration // the same for commits
 	Slow       time.Duration // how long a leader may be much slower than a follower
-	Unrepaired time.Duration // how long a leader's corruption may wait for its repair
+	Unrepaired time.Duration // how long a leader's corruption may wait for its repair, or its full disk for room
 	Rest       time.Duration // how long a member stays unfit after the cause has ended
 }
 
@@ -72,6 +72,7 @@ type Disk struct {
 type Faults struct {
 	Failed     bool  // for good, which stops the node
 	Standstill Fault // a call of the file system does not return
+	Full       Fault // it rejects the messages of producers
 	Corruption Fault // it waits for a repair
 }
 

@@ -59,7 +59,7 @@ func (w *world) disturb() {
 		func() { *pick(r, &o.Write, &o.Trip, &p.Write, &p.Trip, &p.Stall) = took },
 		func() { o.Disk.Written += 200 },
 		func() { o.Disk.Flushed = o.Disk.Written },
-		func() { *pick(r, &o.Disk.Standstill, &o.Disk.Corruption) = fault },
+		func() { *pick(r, &o.Disk.Standstill, &o.Disk.Corruption, &o.Disk.Full) = fault },
 		func() { o.LastIndex++ },
 		func() { o.CommitIndex = o.LastIndex },
 		func() { p.Written = o.Disk.Written },

@@ -51,7 +51,7 @@ func newMember(size int, preferred string) *member {
 // step runs one step, after some time and with an event, which may be nil.
 func (b *member) step(after time.Duration, event func()) (actions []Action) {
 	b.o.Now = b.o.Now.Add(after)
-	for _, f := range []*Fault{&b.o.Disk.Standstill, &b.o.Disk.Corruption} {
+	for _, f := range []*Fault{&b.o.Disk.Standstill, &b.o.Disk.Corruption, &b.o.Disk.Full} {
 		if f.Err != nil {
 			f.Age += after
 		}

@@ -84,6 +84,8 @@ func (m *Machine) reasonFor(p Peer) Reason {
 	switch c := m.o.Disk.Corruption; {
 	case c.Err != nil && c.Age >= m.c.Unrepaired:
 		return Corrupt
+	case m.o.Disk.Full.Err != nil && m.o.Disk.Full.Age >= m.c.Unrepaired:
+		return Full
 	case m.slowForLong() && p.beats(m.o.Speed):
 		return Slow
 	case p.Name == m.c.Preferred:

@@ -281,6 +281,19 @@ func TestNoForwardForClosedConnection(t *testing.T) {
 	require.Equal(t, []string{"one-way"}, l.pull("g", "T", 0, 1, "*", eventually).bodies())
 }
 
+// Proves that a leader that has lost its majority rejects a send at once, while a follower waits for the election.
+func TestDeposedLeaderHoldsNoSend(t *testing.T) {
+	h := newHub()
+	a, b := startMember(t, h, 0), startMember(t, h, 1)
+	h.electMember(t, a, 0, b)
+	h.elect("", "")
+	began := time.Now()
+	until(t, "it does not wait", func() bool { return !a.produce.Forwarder.Patient(began) })
+	require.True(t, b.produce.Forwarder.Patient(began))
+	p := connect(t, a)
+	p.require(p.call(sendRequest("T", 0, "x")), protocol.ResponseServiceNotAvailable)
+}
+
 // Proves that a leader which says nothing any more, with sends of a follower, leaves their outcome open as soon as another one
 // leads, and that the next ones go there.
 func TestForwardsLeaveSilentLeader(t *testing.T) {

@@ -39,6 +39,9 @@ type forwarder struct {
 	Mu      sync.Mutex
 	Since   time.Time // when the first send began to wait for a leader; zero while none waits
 	led     bool      // there was a leader at the last call of follow
+	leading bool      // that was this node
+	// deposed is set from the loss of a raft leader's majority until a leader is known. It is probably cut off.
+	deposed bool
 	refused refusedBy // the latest refusal, see doubts
 	Reached time.Time // when this node last led or had a connection to the leader; zero: never
 	closed  bool
@@ -265,12 +268,13 @@ func (f *forwarder) await(ctx context.Context, here bool) *leaderLink {
 
 // Patient reports whether to go on waiting for a leader. All waiting sends share one deadline.
 func (f *forwarder) Patient(now time.Time) bool {
+	leaderless := f.svc.Store.Status().Client == "" // the log has a new leader before follow is called
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
 	if f.Since.IsZero() {
 		f.Since = now
 	}
-	return !f.closed && now.Sub(f.Since) < rpc.LeaderWait
+	return !f.closed && !(f.deposed && leaderless) && now.Sub(f.Since) < rpc.LeaderWait
 }
 
 // found resets the deadline of patient, because there is a leader.
@@ -352,6 +356,8 @@ func (f *forwarder) follow(st replication.Status) {
 		f.rejections.End()
 	}
 	f.led = st.Client != ""
+	f.deposed = !f.led && (f.deposed || f.leading && st.Mode.Properties().Consensus() && !f.svc.Yielded())
+	f.leading = st.Role == replication.Leader
 }
 
 // abandon closes the link to a former leader after leaderAnswer, because that node may be frozen while clients wait.

@@ -108,6 +108,30 @@ func TestSendsWaitForHandOver(t *testing.T) {
 	}
 }
 
+// Proves that the outcome of a transaction and a pop of Apache's client wait for the next leader, and reach it.
+func TestOutcomesAndPopsFollowHandOver(t *testing.T) {
+	t.Parallel()
+	s := startReplicaSet(t, "pair")
+	old, next := s.nodes[0], s.nodes[1]
+	p := connect(t, old)
+	p.send("Popped", 0, "popped")
+	open := p.call(half("Paid", "paid"))
+
+	ends := make(chan *protocol.Command, 1)
+	require.NoError(t, old.yield(func() error {
+		brokertest.Spawn(t, func() { ends <- p.call(ended(t, open, message.FlagCommit)) })
+		require.Never(t, func() bool { return len(ends) > 0 }, 50*time.Millisecond, time.Millisecond)
+		switchOver(t, old, next)
+		return nil
+	}))
+	p.require(<-ends, protocol.ResponseSuccess)
+	require.Equal(t, "paid", string(connect(t, next).await("Paid", 0, 0).Body))
+
+	got := p.pop(fromJava(popRequest("G", "Popped", time.Hour, eventually, "initMode=0")))
+	require.Len(t, got, 1)
+	require.Equal(t, protocol.ResponseSuccess, p.ack("G", "Popped", got[0]))
+}
+
 // Proves that each new master continues the pops, transactions and timers of its predecessor, and repeats none.
 func TestSwitchOversKeepWork(t *testing.T) {
 	t.Parallel()

@@ -145,6 +145,9 @@ func (p *planned) underJava(procedure func(*planned)) {
 	}
 }
 
+// pops reports whether the clients of a release line can pop.
+func pops(line string) bool { return !strings.Contains(line, "49") }
+
 // javaStarts admits one starting JVM at a time. A client with default settings does not start on a busy machine.
 var javaStarts sync.Mutex
 
@@ -153,6 +156,11 @@ func (p *planned) startSteady(line string) *cluster.Process {
 	defer javaStarts.Unlock()
 	argv, ok := javaCommand(p.t, line, "flow.Steady", p.nameServers(), line)
 	require.True(p.t, ok, "install a JDK and Maven, and run `make drills-planned`")
+	if pops(line) {
+		out, err := mqadmin(p.t, "setConsumeMode", "-n", p.nameServers(), "-b", p.leader().addr(), "-t", line, "-g", line+"-pop", "-m", "POP")
+		require.NoError(p.t, err, out)
+		argv = slices.Insert(argv, 1, "-Dpop=true")
+	}
 	app, err := cluster.Launch(p.t.TempDir(), line, exec.Command(argv[0], argv[1:]...))
 	require.NoError(p.t, err)
 	p.t.Cleanup(app.Kill)
@@ -223,7 +231,11 @@ func (r *steadyRun) judge(t *testing.T, name string) {
 	assert.NotZero(t, counts["plain"]["SEND_OK"], name)
 	assert.Zero(t, counts["plain"][sendFailed], "%s: failed sends", name)
 
-	for _, kind := range []string{"concurrent", "orderly"} {
+	kinds := []string{"concurrent", "orderly"}
+	if pops(name) {
+		kinds = append(kinds, "pop")
+	}
+	for _, kind := range kinds {
 		var pause time.Duration
 		var pausedAt time.Time
 		for _, s := range r.sends {

@@ -164,6 +164,15 @@ func (n *Node) NotLeader() *replication.NotLeaderError {
 	}
 }
 
+// OtherLeader returns the client address of the leader, if that is another node. A master that has stepped down stays in its
+// own epoch until its successor leads.
+func (n *Node) OtherLeader() string {
+	if st := n.Role(); st.Role == replication.Follower && st.Leader != st.ID {
+		return st.Client
+	}
+	return ""
+}
+
 // LeaderAnswers reports, on a node that does not lead, whether there is a leader that can be reached.
 func (n *Node) LeaderAnswers() bool {
 	if n.Leads() {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"rmq/auth"
 	"rmq/broker/internal/clients"
@@ -16,6 +17,7 @@ import (
 	"rmq/broker/transaction"
 	"rmq/engine"
 	"rmq/internal/holdup"
+	"rmq/internal/run"
 	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -95,28 +97,42 @@ func (svc *Service) endTransaction(c *remoting.Conn, req *protocol.Command) *pro
 	if no := svc.meta.Allows(c, req, h.CommitLogOffset, auth.Pub); no != nil {
 		return reject.Of(no).Answer(req)
 	}
-	if !svc.Leads() {
+
+	// An outcome is one-way, so a producer cannot repeat it. During a hand-over it waits for the next leader.
+	for began := time.Now(); ; {
+		if resp, done := svc.endAtLeader(c, req, &h); done {
+			return resp
+		}
+		patient := (svc.Leads() || svc.Forwards()) && time.Since(began) < rpc.LeaderWait
+		if !patient || !run.Sleep(svc.Tasks.Context(), leaderPoll, nil) {
+			return endAnswer(transaction.ErrNotMaster).Answer(req)
+		}
+	}
+}
+
+// endAtLeader stores an outcome or passes it on. done is false if no node takes it now.
+func (svc *Service) endAtLeader(c *remoting.Conn, req *protocol.Command, h *protocol.EndTransactionHeader) (_ *protocol.Command, done bool) {
+	if !svc.TakesSends() {
 		return svc.endElsewhere(req)
 	}
-
 	ctx, cancel := context.WithTimeout(context.Background(), svc.AppendWait())
 	defer cancel()
 	cs := svc.Conns.Of(rpc.StateOf(c))
-	op, err := cs.endOp(req, &h, func(e *transaction.End, dst []byte) ([]byte, error) {
+	op, err := cs.endOp(req, h, func(e *transaction.End, dst []byte) ([]byte, error) {
 		return svc.Transact.End(ctx, e, dst)
 	})
 	if op == nil {
-		return endAnswer(err).Answer(req)
+		return endAnswer(err).Answer(req), !errors.Is(err, transaction.ErrNotMaster)
 	}
 	cs.submitAlone(op)
-	return nil
+	return nil, true
 }
 
 // endNow is endTransaction on the reader of the connection, which must not wait. It returns false if the request needs
 // an executor.
 func (svc *Service) endNow(c *remoting.Conn, req *protocol.Command) bool {
 	var h protocol.EndTransactionHeader
-	if !parseEnd(req, &h) || !svc.Leads() || !svc.meta.Users.Guard.Unlimited(req) {
+	if !parseEnd(req, &h) || !svc.TakesSends() || !svc.meta.Users.Guard.Unlimited(req) {
 		return false
 	}
 	outcome := message.SysFlag(h.CommitOrRollback)
@@ -127,7 +143,7 @@ func (svc *Service) endNow(c *remoting.Conn, req *protocol.Command) bool {
 	cs := svc.Conns.Of(rpc.StateOf(c))
 	op, err := cs.endOp(req, &h, svc.Transact.TryEnd)
 	switch {
-	case errors.Is(err, transaction.ErrBusy):
+	case errors.Is(err, transaction.ErrBusy), errors.Is(err, transaction.ErrNotMaster):
 		return false
 	case op == nil:
 		c.Reply(req, endAnswer(err).Answer(req))
@@ -216,26 +232,23 @@ func endAnswer(err error) *reject.Error {
 }
 
 // endElsewhere passes the outcome on to the leader, because producers may refresh their routes only every 30 seconds.
-func (svc *Service) endElsewhere(req *protocol.Command) *protocol.Command {
-	st := svc.Role()
-	leaderKnown := st.Role == replication.Follower && st.Client != ""
-	if leaderKnown && req.GetString(rpc.ExtRelayed) == "" {
-		ctx, cancel := context.WithTimeout(context.Background(), svc.AppendWait())
-		defer cancel()
-		again := req.Clone()
-		again.Add(rpc.ExtRelayed, "true")
-		if req.IsOneway() {
-			if err := svc.Peers.Oneway(ctx, st.Client, again); err != nil {
-				svc.Log.Debug("the outcome of a transaction did not reach the leader, who will ask for it", "err", err)
-			}
-			return nil
-		}
-		resp, err := svc.Peers.Call(ctx, st.Client, again)
-		if err == nil {
-			return protocol.NewResponse(req, protocol.ResponseCode(resp.Code), string(resp.Remark))
-		}
+func (svc *Service) endElsewhere(req *protocol.Command) (_ *protocol.Command, done bool) {
+	leader := svc.OtherLeader()
+	if leader == "" || req.GetString(rpc.ExtRelayed) != "" {
+		return nil, false
 	}
-	return endAnswer(transaction.ErrNotMaster).Answer(req)
+	ctx, cancel := context.WithTimeout(context.Background(), svc.AppendWait())
+	defer cancel()
+	again := req.Clone()
+	again.Add(rpc.ExtRelayed, "true")
+	if req.IsOneway() {
+		return nil, svc.Peers.Oneway(ctx, leader, again) == nil
+	}
+	resp, err := svc.Peers.Call(ctx, leader, again)
+	if err != nil {
+		return nil, false
+	}
+	return protocol.NewResponse(req, protocol.ResponseCode(resp.Code), string(resp.Remark)), true
 }
 
 // mayResume limits a request with a topic to messages of that topic. It checks before the request is relayed,

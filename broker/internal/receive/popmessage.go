@@ -99,6 +99,9 @@ func (svc *Service) popMessage(c *remoting.Conn, req *protocol.Command) *protoco
 func (svc *Service) servePop(call *popCall) *protocol.Command {
 	call.s = svc.Pops
 	call.began = time.Now()
+	if svc.Pops.NotReady() != nil && call.relay() {
+		return nil
+	}
 	if no := call.check(); no != nil {
 		return no.Answer(call.req)
 	}
@@ -231,7 +234,9 @@ func (p *popCall) Run() {
 	p.cold = false
 	// The leader may have changed while the call was held.
 	if no := p.s.NotReady(); no != nil {
-		p.refuseWith(no)
+		if !p.relay() {
+			p.refuseWith(no)
+		}
 		return
 	}
 	if no := svc.meta.Barred(p.h.ConsumerGroup, p.h.Topic); no != nil {

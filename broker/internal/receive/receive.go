@@ -38,14 +38,15 @@ type Service struct {
 	delay   *delay.Service
 	pull    *pull.Service
 
-	Conns      rpc.Slot[popConn]
-	Pops       *PopState
-	PopHolds   *popHolds
-	Lites      *liteTopics
-	modes      *requestModes
-	sweptRules *auth.Rules // of access control, at the last sweep
-	inheriting sync.Mutex  // one InheritPops at a time
-	searching  atomic.Bool // it is running
+	Conns       rpc.Slot[popConn]
+	Pops        *PopState
+	PopHolds    *popHolds
+	Lites       *liteTopics
+	modes       *requestModes
+	sweptRules  *auth.Rules // of access control, at the last sweep
+	relayedPops atomic.Int32
+	inheriting  sync.Mutex  // one InheritPops at a time
+	searching   atomic.Bool // it is running
 }
 
 // popConn is the state of the pops of one connection.

@@ -20,7 +20,8 @@ import org.apache.rocketmq.common.message.MessageExt;
  * Sends and consumes with default settings until it is killed: Steady NAMESRV TOPIC.
  *
  * <p>Two instances start half a route interval apart, so that their routes differ after a change. Each sends with and
- * without a queue selector, and is a member of a concurrent and of an orderly consumer group. The lines are
+ * without a queue selector, and is a member of a concurrent and of an orderly consumer group.
+ * With -Dpop=true it is also a member of a group that pops, which needs release 5. The lines are
  * "SENT kind key millis status", "GOT kind key millis", and "READY" once the groups have divided their queues.
  */
 public final class Steady {
@@ -75,6 +76,20 @@ public final class Steady {
             return ConsumeOrderlyStatus.SUCCESS;
         });
         orderly.start();
+
+        if (Boolean.getBoolean("pop")) {
+            DefaultMQPushConsumer pop = consumer(namesrv, topic, instance, "pop");
+            try {
+                pop.getClass().getMethod("setClientRebalance", boolean.class).invoke(pop, false);
+            } catch (ReflectiveOperationException e) {
+                throw new IllegalStateException(e);
+            }
+            pop.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
+                report("pop", messages);
+                return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
+            });
+            pop.start();
+        }
 
         DefaultMQProducer producer = new DefaultMQProducer(topic);
         producer.setNamesrvAddr(namesrv);

@@ -90,6 +90,7 @@ func TestNameBelongsToOneLog(t *testing.T) {
 }
 
 // Proves that a copy of a lone master takes neither its routes nor messages, where the files of both nodes are equal.
+// It finds the name server only after its start, or it would follow.
 func TestCopyOfLoneMaster(t *testing.T) {
 	t.Parallel()
 	s := failoverPair(t, "brokerId=-1", "brokerRole=SLAVE")
@@ -102,22 +103,25 @@ func TestCopyOfLoneMaster(t *testing.T) {
 	s.stop(master)
 	s.dirs[other] = t.TempDir()
 	require.NoError(t, os.CopyFS(s.dirs[other], os.DirFS(s.dirs[master])))
-	s.awaitRoutes(adminAt(t, s.start(master).Config().NamesrvAddr[0]))
+	nameServer := s.start(master).Config().NamesrvAddr[0]
+	s.awaitRoutes(adminAt(t, nameServer))
 
-	awaitKind(t, s.start(other), health.TwoMasters)
+	connectAs(t, s.start(other, "namesrvAddr="), "root", "r").change("namesrvAddr=" + nameServer)
+	awaitKind(t, s.nodes[other], health.TwoMasters)
 	p := connect(t, s.nodes[other])
 	require.Contains(t, p.require(p.call(sendRequest("T", 0, "x")), protocol.ResponseServiceNotAvailable), "is the master")
 	connect(t, s.nodes[master]).send("T", 0, "x")
 }
 
-// Proves that a slave keeps the name for its log while its master returns empty, and gets the routes by a promotion.
+// Proves that a slave keeps the name for its log while its master returns empty, which follows it after a promotion.
 func TestEmptiedMasterGetsNoName(t *testing.T) {
 	t.Parallel()
 	nameServer := startWitness(t)
 	a := adminAt(t, nameServer)
 	s := startReplicaSet(t, "pair", "namesrvAddr="+nameServer)
 	s.awaitRoutes(a)
-	awaitKind(t, s.replaceDisk(0), health.NameConflict)
+	require.False(t, s.replaceDisk(0).IsMaster())
 	connectAs(t, s.nodes[1], "root", "r").ask(request(protocol.RequestPromoteReplica, "acceptLoss", "true"), nil)
-	(&replicaSet{t: t, nodes: s.nodes[1:]}).awaitRoutes(a)
+	s.settle()
+	s.awaitRoutes(a)
 }

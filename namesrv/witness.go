@@ -4,6 +4,7 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 
 	"rmq/internal/host"
@@ -16,29 +17,28 @@ var bootID = sync.OnceValue(host.BootID)
 
 // pollWitness answers POLL_WITNESS.
 func (n *NameServer) pollWitness(_ *remoting.Conn, req *protocol.Command, h *witness.PollHeader) *protocol.Command {
-	return succeed(req, nil, &witness.Info{
-		Run:    n.witness.Run(),
-		Host:   bootID(),
-		Nodes:  n.routes.replicationAddrs(h.Cluster, h.Broker),
-		Master: n.routes.runningMaster(h.Cluster, h.Broker),
-	})
+	info := &witness.Info{Run: n.witness.Run(), Host: bootID(), Master: n.routes.runningMaster(h.Cluster, h.Broker)}
+	info.Replicas, info.Nodes = n.routes.replicationAddrs(h.Cluster, h.Broker)
+	return succeed(req, nil, info)
 }
 
 // claimTicket answers CLAIM_TICKET.
 func (n *NameServer) claimTicket(c *remoting.Conn, req *protocol.Command, h *witness.ClaimHeader) *protocol.Command {
 	granted := n.witness.Claim(witness.Ticket{Number: h.Ticket, Run: h.Run}, h.Node)
-	n.log.Info("failover ticket claimed", "broker", h.Broker, "peer", c.RemoteAddr(), "granted", granted)
+	if !strings.HasPrefix(h.Ticket, witness.FoundingPrefix) {
+		n.log.Info("failover ticket claimed", "broker", h.Broker, "peer", c.RemoteAddr(), "granted", granted)
+	}
 	return succeed(req, &witness.ClaimResponse{Granted: granted}, nil)
 }
 
-// replicationAddrs returns the replication addresses of all nodes of a broker name, sorted. They have the host of brokerIP1,
-// by which the nodes identify each other.
-func (m *RouteInfoManager) replicationAddrs(cluster, name string) (addrs []string) {
+// replicationAddrs returns the replication addresses of all nodes of a broker name, sorted. Brokers up to 0.6 identify each other
+// by the host of brokerIP1, which older has.
+func (m *RouteInfoManager) replicationAddrs(cluster, name string) (addrs, older []string) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	b := m.brokers[name]
 	if b == nil || b.Cluster != cluster {
-		return nil
+		return nil, nil
 	}
 	for _, addr := range b.BrokerAddrs {
 		live := m.live[brokerKey{name, addr}]
@@ -47,11 +47,13 @@ func (m *RouteInfoManager) replicationAddrs(cluster, name string) (addrs []strin
 			continue
 		}
 		if _, port, err := net.SplitHostPort(live.haAddr); err == nil {
-			addrs = append(addrs, net.JoinHostPort(ip, port))
+			addrs = append(addrs, live.haAddr)
+			older = append(older, net.JoinHostPort(ip, port))
 		}
 	}
 	slices.Sort(addrs)
-	return addrs
+	slices.Sort(older)
+	return addrs, older
 }
 
 // runningMaster returns the address of the master of a broker name, or "" if there is none or it is silent.

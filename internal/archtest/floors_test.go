@@ -30,7 +30,7 @@ var floors = map[string]int{
 	"rmq/client":           3,
 	"rmq/internal/traffic": -1, "rmq/internal/shape": 0,
 	"rmq/engine/storetool": 3, "rmq/results": 3, "rmq/results/report": 4,
-	"rmq/replication/modes": 0, "rmq/replication": 3, "rmq/replication/ha": 4, "rmq/replication/ha/internal/failover": 0, "rmq/replication/raftlog": 4,
+	"rmq/replication/modes": 0, "rmq/replication": 3, "rmq/replication/ha": 4, "rmq/replication/ha/internal/failover": 0, "rmq/replication/ha/internal/role": 1, "rmq/replication/raftlog": 4,
 	"rmq/broker/tablelog": 4, "rmq/broker/tier": 4, "rmq/broker/pop": 4, "rmq/broker/lite": 4, "rmq/broker/timer": 4, "rmq/broker/transaction": 4, "rmq/broker": 5, "rmq/namesrv": 4,
 	"rmq/internal/overview": 4, "rmq/console": 6, "rmq/proxy": 6, "rmq/proxy/v2": 0,
 	"rmq/internal/fingerprint": 3, "rmq/internal/userdiff": 5,
@@ -104,7 +104,7 @@ var never = map[string][]string{
 	"rmq/bench":              {"rmq/engine"},
 	"rmq/bench/probe":        {"rmq/engine", "rmq/message", "rmq/internal/vfs"},
 
-	"rmq/replication/ha/internal/failover":        {"rmq/engine", "rmq/internal/run", "net"},
+	"rmq/replication/ha/internal/role":            {"rmq/engine", "rmq/internal/run", "net"},
 	"rmq/replication/raftlog/internal/leadership": {"rmq", "github.com", "net", "context"},
 }
 

@@ -48,6 +48,7 @@ const (
 // Automatic failover of a master and its slave.
 const (
 	OneCopy           Kind = "one-copy"
+	CannotTakeOver    Kind = "cannot-take-over"
 	NoWitness         Kind = "no-witness"
 	WitnessSharesHost Kind = "witness-shares-host"
 )
@@ -245,6 +246,12 @@ var kinds = map[Kind]traits{
 		severity: Warning,
 		effect:   "new messages are lost with this disk, and no node can take over",
 		action:   "start its slave with enableControllerMode=true, or see mqadmin getSyncStateSet",
+	},
+	CannotTakeOver: {
+		severity: Warning,
+		unready:  true,
+		effect:   "sends fail if the master stops",
+		action:   "do not stop the master meanwhile",
 	},
 	NoWitness: {
 		severity: Warning,

@@ -21,10 +21,23 @@ type Info struct {
 	Addr  string   `json:"addr"`            // as the polling node reaches it
 	Run   string   `json:"run"`             // see [Witness.Run]
 	Host  string   `json:"host,omitempty"`  // the boot id of its machine
-	Nodes []string `json:"nodes,omitempty"` // the replication addresses of the broker name, of all roles
+	Nodes []string `json:"nodes,omitempty"` // the replication addresses of the broker name, with the hosts for clients
+	// Replicas are the same addresses as the nodes advertise them. Releases up to 0.6 neither send nor read them.
+	Replicas []string `json:"replicas,omitempty"`
 	// Master is the client address of the registered master, if that has sent a heartbeat in the last seconds.
 	Master string `json:"master,omitempty"`
 }
+
+// Addresses returns the replication addresses of all nodes of the broker name.
+func (i *Info) Addresses() []string {
+	if i.Replicas != nil {
+		return i.Replicas
+	}
+	return i.Nodes
+}
+
+// FoundingPrefix begins the number of the ticket that gives an empty node the right to begin the log of a broker name.
+const FoundingPrefix = "found:"
 
 // MasterRuns returns the rejection of a promotion beside the master at addr.
 func MasterRuns(addr string) error {
@@ -36,6 +49,8 @@ func MasterRuns(addr string) error {
 type Client interface {
 	// Poll returns the witnesses that respond. One that hangs does not hide the others.
 	Poll(ctx context.Context) []Info
+	// Reach returns nil once the witness at addr has responded to a poll.
+	Reach(ctx context.Context, addr string) error
 	// Claim is [Witness.Claim] at addr. After an error the outcome is unknown.
 	Claim(ctx context.Context, addr string, t Ticket, node string) (granted bool, err error)
 }
@@ -48,6 +63,8 @@ type State struct {
 	Witness string // the address of a witness at which the ticket can be claimed; "": none
 	// SharedHost is set at a master whose witness runs on the host of one of the two nodes.
 	SharedHost bool
+	// Unready is the reason why a slave could not take over now; "": it could, or is not meant to.
+	Unready string
 	// Changes rises with each change of the phase, so that two readings show one between them.
 	Changes uint64
 }

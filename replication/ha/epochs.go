@@ -36,6 +36,9 @@ func (e Epoch) is(o Epoch) bool {
 // PromotionStep is the distance of the epochs of promotions.
 const PromotionStep = 1_000_000
 
+// restarts is the number of restarts of a master until its epoch reaches that of another node.
+const restarts = 1000
+
 // Epochs is a history, oldest first.
 type Epochs []Epoch
 
@@ -63,7 +66,6 @@ func (r *record) next(id string, promoted bool) int64 {
 		return last + 1
 	}
 
-	const restarts = 1000 // of a master, until it reaches the number of another node
 	hash := crc32.ChecksumIEEE([]byte(id))
 	own := int64(hash) % (PromotionStep / restarts)
 	return (last/PromotionStep+1)*PromotionStep + own*restarts

@@ -160,10 +160,30 @@ func (l *peerLog) fetch(ctx context.Context, addr string, pos int64, n int) ([]b
 	if addr == "" {
 		return nil, errors.New("it has not connected since the upgrade of this node")
 	}
-	s := l.s
+	var b []byte
+	group := l.s.recordedGroup()
+	err := l.s.askPeer(ctx, addr, pos, n, func(c *peerConn, h Header, w Welcome) (err error) {
+		if h.Group != group {
+			return nil // it has another log by now
+		}
+		l.shared = forkPoint(l.s.identity().Epochs, math.MaxInt64, w.Epochs, math.MaxInt64)
+		_, b, err = c.expect(FrameData)
+		return err
+	})
+	return b, err
+}
+
+func (s *Service) recordedGroup() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.rec.Group
+}
+
+// askPeer requests n bytes at pos from the node at addr, and calls read with its welcome.
+func (s *Service) askPeer(ctx context.Context, addr string, pos int64, n int, read func(*peerConn, Header, Welcome) error) error {
 	conn, err := s.o.Dial(ctx, addr)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	c := newPeerConn(s, conn)
 	defer c.close()
@@ -172,10 +192,10 @@ func (l *peerLog) fetch(ctx context.Context, addr string, pos int64, n int) ([]b
 
 	greeting, err := c.greet()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if greeting.Flags&FlagFetch == 0 {
-		return nil, errNoFetch
+		return errNoFetch
 	}
 
 	// The users may be the very thing that waits for this repair.
@@ -186,23 +206,18 @@ func (l *peerLog) fetch(ctx context.Context, addr string, pos int64, n int) ([]b
 	h := c.header(FrameFetch)
 	h.Pos, h.End = pos, pos+int64(n)
 	if err := c.writeJSONWith(h, me); err != nil {
-		return nil, err
+		return err
 	}
 
 	answer, body, err := c.expect(FrameWelcome)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	w, err := parseWelcome(body)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if answer.Group != h.Group {
-		return nil, nil // it has another log by now
-	}
-	l.shared = forkPoint(me.Epochs, math.MaxInt64, w.Epochs, math.MaxInt64)
-	_, body, err = c.expect(FrameData)
-	return body, err
+	return read(c, answer, w)
 }
 
 // greet opens a connection that this node has dialled, up to the proof of the keys.
@@ -262,6 +277,9 @@ func (s *Service) serveFetch(c *peerConn, h Header, peer side) error {
 
 	if err := c.conn.SetDeadline(time.Now().Add(handshakeTime)); err != nil {
 		return err
+	}
+	if s.isOpen() {
+		s.describeOpen(&me)
 	}
 	if err := c.writeJSON(FrameWelcome, Welcome{Hello: me, Do: StepNone}); err != nil {
 		return err

@@ -16,6 +16,7 @@ import (
 	"rmq/internal/run"
 	"rmq/replication"
 	"rmq/replication/ha/internal/failover"
+	"rmq/replication/ha/internal/role"
 )
 
 const (
@@ -67,44 +68,31 @@ func (s *Service) follow(ctx context.Context) error {
 
 	wait := minBackoff
 	last := ""
-	other := false // dial the leader from the epoch file, because the configured master is down
-	named := ""    // the newest address from the configuration or from Follow
-	failed := ""   // the address of the last attempt, if no stream came of it
+	var addrs []string
+	next := 0 // index in addrs
 	for ctx.Err() == nil {
-		s.mu.Lock()
-		addr := s.master
-		if addr != named {
-			failed = ""
-			named = addr
-			other = false // the stored leader may have redirected us to this address
+		now := s.candidates()
+		if len(now) > 0 && len(addrs) > 0 && now[0] != addrs[0] {
+			next = 0 // a redirect or a name server has named another master
 		}
-		if (other || s.rec.Successor != "" && failed != s.rec.Leader) && s.rec.Leader != "" {
-			addr = s.rec.Leader
-		}
-		s.mu.Unlock()
-
-		waits := s.Role() == replication.Follower && s.pair.view.Load().Phase == failover.Waiting
-		if waits && s.pair.active() && (failed != "" || addr == "" || addr == s.o.Advertise) {
-			if addr = s.pair.after(failed); addr == "" {
-				run.Sleep(ctx, announcePeriod, s.turn)
-				continue
-			}
-		}
-		if !waits || addr == "" || addr == s.o.Advertise {
-			failed = ""
+		addrs = now
+		if st := s.state(); st.Phase != failover.Waiting || len(addrs) == 0 {
+			next = 0
 			wait = minBackoff
-			select {
-			case <-s.turn:
-			case <-ctx.Done():
+			pause := time.Hour
+			if st.Phase == failover.Waiting && st.Rules {
+				pause = announcePeriod // for the next poll
 			}
+			run.Sleep(ctx, pause, s.turn)
 			continue
 		}
 
+		addr := addrs[next%len(addrs)]
 		err := s.session(ctx, addr)
-		if ctx.Err() != nil {
+		if ctx.Err() != nil || errors.Is(err, role.ErrClosed) {
 			return nil //nolint:nilerr // it ended because the node closes
 		}
-		if errors.Is(err, errAgain) || errors.Is(err, failover.ErrLate) || s.Role() != replication.Follower {
+		if errors.Is(err, errAgain) || errors.Is(err, role.ErrLate) || s.Role() != replication.Follower {
 			wait = minBackoff
 			continue
 		}
@@ -112,13 +100,12 @@ func (s *Service) follow(ctx context.Context) error {
 		// The same error is logged only once, unless a stream has run in between.
 		what := "cannot follow the master, trying again"
 		lost := s.followed.Swap(false)
-		if failed = addr; lost {
-			failed = ""
-		} else if err != nil {
-			s.pair.failure.Store(&err)
+		rules := s.state().Rules
+		if !lost && err != nil {
+			s.wait.failure.Store(&err)
 		}
 		// A node with automatic failover tries several addresses in turn.
-		if text := fmt.Sprint(err); lost || text != last && (!s.pair.active() || s.logged.Due(text)) {
+		if text := fmt.Sprint(err); lost || text != last && (!rules || s.logged.Due(text)) {
 			if lost {
 				what = "connection to the master lost, reconnecting"
 			}
@@ -131,13 +118,13 @@ func (s *Service) follow(ctx context.Context) error {
 
 		run.Sleep(ctx, wait, s.turn) // the loop checks ctx
 		longest := maxBackoff
-		var op *net.OpError
-		if errors.As(err, &op) && op.Op == "dial" {
+		// Without automatic failover a master that responds is the right one, whatever it has responded.
+		if op, ok := errors.AsType[*net.OpError](err); rules || ok && op.Op == "dial" {
 			longest = announcePeriod // a master that is started again waits for its slaves
-			other = !other
+			next++
 		}
-		if s.pair.active() {
-			longest = announcePeriod
+		if lost && rules {
+			next = 0
 		}
 		wait = min(2*wait, longest)
 	}
@@ -148,7 +135,7 @@ func (s *Service) follow(ctx context.Context) error {
 func (s *Service) session(ctx context.Context, addr string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	turn := s.pair.view.Load().Turn
+	turn := s.state().Turn
 	if err := s.awaitOwn(ctx); err != nil {
 		return err
 	}
@@ -159,7 +146,7 @@ func (s *Service) session(ctx context.Context, addr string) error {
 	}
 	c := newPeerConn(s, conn)
 	c.pair.turn = turn
-	defer s.pair.ended(c)
+	defer s.connectionEnded(c)
 	if !c.track() {
 		return nil
 	}
@@ -178,7 +165,7 @@ func (s *Service) session(ctx context.Context, addr string) error {
 	// A master of ours greets at once. One of Apache takes the preamble for a report of a slave at -1 and stays silent.
 	_, err = c.br.Peek(1)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		if s.pair.active() {
+		if s.state().Rules {
 			return errors.New("it does not greet: it hangs, or is a master of Apache, which needs enableControllerMode=false here")
 		}
 		host, admitted := s.stockPeer(conn.RemoteAddr())
@@ -211,7 +198,9 @@ func (s *Service) session(ctx context.Context, addr string) error {
 	if err != nil {
 		return err
 	}
-	s.pair.introduce(&me)
+	if me.Pair = s.ownPair(); me.Pair.Partner != "" {
+		me.dropIdleElections()
+	}
 	if err := c.writeJSON(FrameHello, me); err != nil {
 		return err
 	}
@@ -292,15 +281,10 @@ func (s *Service) obey(
 
 	c.pair.peer = w.Hello
 	master := cmp.Or(w.Pair, &failover.Hello{Phase: failover.Alone})
-	err := s.pair.step(func(m *pairMachine) error {
-		err := m.Follow(c, c.pair.turn, *master, func(saved failover.Saved) error {
-			return s.adopt(ctx, c, w, group, want.Own, saved)
-		})
-		if w.Do != StepStream {
-			m.Leave(c)
-		}
-		return err
-	})
+	c.pair.beats.Store(w.Pair != nil && w.Do == StepStream)
+	adopt := func(saved failover.Saved) error { return s.adopt(ctx, c, w, group, want.Own, saved) }
+	err := s.stepWith(&occasion{adopt: adopt}, role.Follow{Conn: c, Turn: c.pair.turn, Master: *master})
+	c.awaitHangUp()
 	// After a cut or a restart the log has changed, so a new handshake decides where the stream begins.
 	if err != nil || w.Do != StepStream {
 		return cmp.Or(err, errAgain)
@@ -314,14 +298,12 @@ func (s *Service) obey(
 }
 
 // adopt makes the sender of w this node's master. The log changes before the epoch file does: after a crash in between the
-// next handshake decides again. own is [outcome.Own].
+// next handshake decides again. own is [outcome.Own]. The caller holds applying.
 func (s *Service) adopt(ctx context.Context, c *peerConn, w Welcome, group uint64, own int64, saved failover.Saved) error {
-	s.applying.Lock()
-	defer s.applying.Unlock()
 	end := s.Written()
 	s.mu.Lock()
 	rec := s.rec
-	s.pair.record(&rec, saved)
+	s.recordPartner(&rec, saved)
 	if w.Pair != nil || rec.Successor != "" {
 		s.master = w.Listen
 	}
@@ -462,7 +444,7 @@ func (s *Service) stream(ctx context.Context, c *peerConn, w Welcome) error {
 		return err
 	}
 	if w.Pair != nil {
-		s.pair.startBeats(c)
+		s.startHeartbeat(c)
 	}
 	for {
 		h, body, err := c.read()
@@ -491,7 +473,7 @@ func (hc *HAClient) take(ctx context.Context, h Header, body []byte) error {
 				return err
 			}
 		}
-		return s.pair.receive(hc.c, body)
+		return s.receivePair(hc.c, body)
 	case FrameMeta:
 		name, doc, err := parseMeta(body)
 		if err != nil {
@@ -529,7 +511,8 @@ func (hc *HAClient) take(ctx context.Context, h Header, body []byte) error {
 
 	if err := hc.apply(ctx, h, body); err != nil {
 		if !errors.Is(err, errAgain) {
-			s.pair.giveUp(hc.c)
+			_ = s.step(role.CannotStore{Conn: hc.c}) // it fails only after Close
+			hc.c.awaitHangUp()
 		}
 		return err
 	}
@@ -679,7 +662,7 @@ func (s *Service) announce(ctx context.Context) error {
 
 		for _, former := range formers {
 			// A read-only node calls too: it may be waiting for that very master before it leads.
-			if s.Role() == replication.Follower || former == s.o.Advertise {
+			if s.Role() == replication.Follower || s.isOwn(former) {
 				continue
 			}
 			select {

@@ -13,6 +13,7 @@ import (
 	"rmq/internal/watermark"
 	"rmq/replication"
 	"rmq/replication/ha/internal/failover"
+	"rmq/replication/ha/internal/role"
 )
 
 // confirmDelay is the time for which a new confirmed position waits for a data frame to carry it.
@@ -164,8 +165,8 @@ func (s *Service) meet(ctx context.Context, c *peerConn, h Header, peer side) er
 	}
 
 	c.pair.peer = peer.Hello
-	defer s.pair.ended(c)
-	rules, err := s.contest(ctx, c, h, peer)
+	defer s.connectionEnded(c)
+	rules, err := s.contest(c, h, peer)
 	if err != nil {
 		c.refuse(err.Error())
 		return err
@@ -190,19 +191,20 @@ func (s *Service) meet(ctx context.Context, c *peerConn, h Header, peer side) er
 		Heartbeat: s.o.Heartbeat.Milliseconds(),
 	}
 
-	role := s.Role()
+	is := s.Role()
 	elect := rules != nil && rules.Phase == failover.Elect
 	switch {
 	case elect:
-		role = replication.Leader
-	case h.Type == FrameHello && peer.Pair != nil && rules == nil && role == replication.Leader && s.pair.welcomes() && got.Refuse == "":
+		is = replication.Leader
+	case h.Type == FrameHello && peer.Pair != nil && rules == nil && is == replication.Leader && s.state().Rules && got.Refuse == "":
 		return nil // it has begun to lead meanwhile, and a welcome without the rules would end the partnership
 	}
 	switch {
 	case got.Refuse != "": // below
 	// The peer has a newer leader than this node.
-	case got.Demote && role != replication.Follower:
-		if err := s.demote(peer.Epochs.Last(), peer.Leader, peer.LeaderClient); err != nil {
+	case got.Demote && is != replication.Follower:
+		newer := role.Master{Epoch: peer.Epochs.Last(), Listen: peer.Leader, Client: peer.LeaderClient}
+		if err := s.step(role.Superseded{By: newer}); err != nil {
 			return err
 		}
 		if peer.Epochs.newest().By == me.ID {
@@ -211,7 +213,7 @@ func (s *Service) meet(ctx context.Context, c *peerConn, h Header, peer side) er
 		w.Do = StepNone
 		return c.writeJSON(FrameWelcome, w)
 	// A promoted slave announces itself.
-	case h.Type == FrameAnnounce && role != replication.Follower:
+	case h.Type == FrameAnnounce && is != replication.Follower:
 		got = refuse("make one of them a slave",
 			"%s announces epoch %d, %s leads in epoch %d: two masters of one name",
 			peer.ID, peer.Epochs.Last(), me.ID, me.Epochs.Last())
@@ -221,14 +223,14 @@ func (s *Service) meet(ctx context.Context, c *peerConn, h Header, peer side) er
 		}
 		w.Do = StepNone
 		return c.writeJSON(FrameWelcome, w)
-	case role == replication.Follower:
-		if got.Demote && peer.Epochs.newest().By == me.ID && !s.pair.bound.Load() {
+	case is == replication.Follower:
+		if got.Demote && peer.Epochs.newest().By == me.ID && s.ownPair().Partner == "" {
 			// This node stopped leading before its last start.
 			s.forgotEpoch(me, peer)
 		}
 		w.Do = StepRedirect
 		return c.writeJSON(FrameWelcome, w)
-	case got.Ahead && role == replication.Leader:
+	case got.Ahead && is == replication.Leader:
 		got = refuse(aheadFix(me, peer),
 			"%s holds the log up to %d, %s, its master in the same epoch %d, up to %d: "+
 				"the master has lost what comes after, and the slave's log is not truncated",
@@ -257,7 +259,7 @@ func (s *Service) meet(ctx context.Context, c *peerConn, h Header, peer side) er
 		return nil
 	}
 	s.met(ctx, c, peer.ID)
-	if role == replication.ReadOnly {
+	if is == replication.ReadOnly {
 		return s.reconcile(ctx, c, w, peer, got)
 	}
 
@@ -267,11 +269,10 @@ func (s *Service) meet(ctx context.Context, c *peerConn, h Header, peer side) er
 	if w.Do != StepStream {
 		return nil
 	}
-	if rules != nil {
-		s.pair.startBeats(c)
-	}
+	c.pair.beats.Store(rules != nil)
+	s.startHeartbeat(c)
 	if elect {
-		if err := s.pair.awaitConfirmation(c); err != nil {
+		if err := s.awaitConfirmation(c); err != nil {
 			return err
 		}
 	}
@@ -279,19 +280,6 @@ func (s *Service) meet(ctx context.Context, c *peerConn, h Header, peer side) er
 		return err
 	}
 	return s.replicate(ctx, c, peer, w.Pos)
-}
-
-// contest lets a hello make this node lead, after a switch-over or by the rules of automatic failover. It returns this node's
-// side of those rules, if it streams to peer under them.
-func (s *Service) contest(ctx context.Context, c *peerConn, h Header, peer side) (*failover.Hello, error) {
-	me := side{s.identity(), c.header(FrameWelcome).Group}
-	if h.Type != FrameHello || mismatch(me, peer).Refuse != "" {
-		return nil, nil
-	}
-	if err := s.succeed(ctx, peer); err != nil {
-		return nil, err
-	}
-	return s.pair.meet(c, peer)
 }
 
 // forgotEpoch reports that this node, which has stopped leading, has led in an epoch that only the peer has on record.
@@ -396,7 +384,7 @@ func (s *Service) takeAcks(c *peerConn) error {
 		}
 		switch {
 		case h.Type == FramePair:
-			if err := s.pair.receive(c, body); err != nil {
+			if err := s.receivePair(c, body); err != nil {
 				return err
 			}
 			continue
@@ -553,7 +541,6 @@ func (s *Service) reconcile(
 	}
 
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	s.compared[peer.ID] = true
 	n := 0
 	for _, id := range s.rec.Replicas {
@@ -563,7 +550,9 @@ func (s *Service) reconcile(
 	}
 
 	// Once so many have reported, at least one of them had every acknowledged message.
-	if s.Role() != replication.ReadOnly || n < s.rec.mustHear(s.o.InSyncReplicas) {
+	enough := n >= s.rec.mustHear(s.o.InSyncReplicas)
+	s.mu.Unlock()
+	if s.Role() != replication.ReadOnly || !enough {
 		return nil
 	}
 	s.o.Logger.Info("the slaves have reported: this log has every message that they have", "end", s.Written())
@@ -571,7 +560,7 @@ func (s *Service) reconcile(
 		s.o.Logger.Error("corruption: no slave has the damaged end of the log: the messages in this range are lost",
 			"from", s.Written(), "to", d.To)
 	}
-	return s.leadLocked(takeover{})
+	return s.step(role.Restored{})
 }
 
 // pull copies the peer's log from pos on, and verifies it. pos is the end of this log, or a later position. In that

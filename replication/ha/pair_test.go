@@ -207,7 +207,7 @@ func TestPairLosesPowerAtEachSave(t *testing.T) {
 			require.NoError(t, x.send(m.node, 10))
 			gate := vfstest.NewGate()
 			[]*member{s, m}[step/6].disk.Add(vfstest.Rule{Op: vfs.OpRename, Match: "*epochs*", Nth: step%6 + 1, Stall: gate})
-			require.NoError(t, m.s.switchTo(t.Context(), m.s.pair.view.Load().Session))
+			require.NoError(t, m.s.switchTo(t.Context(), m.s.state().Session.(*peerConn)))
 			<-gate.Arrived()
 
 			m.host.Down()

@@ -1,18 +1,19 @@
 package ha
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"sync/atomic"
 	"time"
 
 	"rmq/internal/run"
 	"rmq/replication"
 	"rmq/replication/ha/internal/failover"
+	"rmq/replication/ha/internal/role"
 )
 
 // pairFrame is the body of a [FramePair].
@@ -23,15 +24,32 @@ type pairFrame struct {
 
 // pairBeat is the heartbeat that both sides send ten times in a timeout. Safety depends on none of its fields.
 type pairBeat struct {
+	Alone    bool     `json:"alone,omitempty"`    // the sender is a master without a partner
 	Willing  bool     `json:"willing,omitempty"`  // the sender has automatic failover on, and may be a partner
 	Paired   bool     `json:"paired,omitempty"`   // from a master: the receiver is its partner
 	Holds    bool     `json:"holds,omitempty"`    // the sender holds a ticket
 	Stalled  bool     `json:"stalled,omitempty"`  // its disk hangs or has failed
-	Declines bool     `json:"declines,omitempty"` // it wants no switch-over
-	Polled   bool     `json:"polled,omitempty"`   // Runs is known
-	Runs     []string `json:"runs,omitempty"`     // of the witnesses that it reaches
+	Declines bool     `json:"declines,omitempty"` // it wants no switch-over, also for the next two reasons
+	Stopping bool     `json:"stopping,omitempty"`
+	Full     bool     `json:"full,omitempty"`
+	Polled   bool     `json:"polled,omitempty"` // Runs is known
+	Runs     []string `json:"runs,omitempty"`   // of the witnesses that it reaches
 	Host     string   `json:"host,omitempty"`
 	Period   int64    `json:"periodMillis"` // of its heartbeats
+}
+
+func (b *pairBeat) fitness() (f role.Fitness) {
+	for reason, has := range map[role.Fitness]bool{
+		role.Declining: b.Declines && !b.Stopping && !b.Full,
+		role.Stopping:  b.Stopping,
+		role.Full:      b.Full,
+		role.Stalled:   b.Stalled,
+	} {
+		if has {
+			f |= reason
+		}
+	}
+	return f
 }
 
 // outgoing is a message that waits for the log up to behind.
@@ -45,6 +63,7 @@ type pairConn struct {
 	turn uint64 // of the machine when the handshake began
 	peer Hello  // set before the connection becomes a session or a stream
 
+	beats    atomic.Bool // the stream was welcomed with automatic failover
 	beat     atomic.Pointer[pairBeat]
 	outbox   atomic.Pointer[outgoing] // a newer ticket replaces one that has not left
 	wake     chan struct{}
@@ -52,7 +71,7 @@ type pairConn struct {
 	reads    atomic.Int64
 	done     chan struct{} // closed with the connection
 
-	progress progress // guarded by pair.mu
+	progress progress // guarded by roles.mu
 }
 
 func (pc *pairConn) lastBeat() pairBeat {
@@ -82,14 +101,17 @@ func (c *peerConn) writePair(f pairFrame) error {
 // releaseWait bounds the wait for the partner to read a release and hang up. A close before that could discard the release.
 const releaseWait = time.Second
 
-// Send implements [failover.Node].
-func (p *pair) Send(c *peerConn, m failover.Message, behind int64) {
-	if m.Kind != failover.Release {
+// sendMessage performs [role.Send]. Without heartbeats a release travels in the next hello.
+func (s *Service) sendMessage(c *peerConn, m failover.Message, behind int64) {
+	switch {
+	case !c.pair.beats.Load():
+		return
+	case m.Kind != failover.Release:
 		c.pair.outbox.Store(&outgoing{m, behind})
 		run.Wake(c.pair.wake)
 		return
 	}
-	await(p.s.group.Context(), releaseWait/2, func() bool { return c.sent.Load() >= behind || c.closed.Load() })
+	await(s.running, releaseWait/2, func() bool { return c.sent.Load() >= behind || c.closed.Load() })
 	if c.sent.Load() < behind {
 		return // the partner claims its ticket instead
 	}
@@ -99,53 +121,79 @@ func (p *pair) Send(c *peerConn, m failover.Message, behind int64) {
 	}
 }
 
-// startBeats sends heartbeats and messages over c until it is closed.
-func (p *pair) startBeats(c *peerConn) {
-	p.s.group.TryGo("pair", func(ctx context.Context) error {
-		for !c.pair.released.Load() {
-			f := pairFrame{Beat: p.beatFor(c)}
-			if out := c.pair.outbox.Load(); out != nil && c.sent.Load() >= out.behind {
-				c.pair.outbox.CompareAndSwap(out, nil)
-				f.Message = &out.Message
+// startHeartbeat sends the heartbeats of a stream until it ends. A failed write is left to the reader.
+func (s *Service) startHeartbeat(c *peerConn) {
+	s.group.TryGo("heartbeat", func(ctx context.Context) error {
+		for !c.pair.released.Load() && !c.closed.Load() && c.heartbeat() == nil {
+			if !run.Sleep(ctx, c.heartbeatPeriod(), c.pair.wake) {
+				break
 			}
-			// The peer may have a shorter timeout.
-			period := p.tick()
-			if theirs := c.pair.lastBeat().Period; theirs > 0 && theirs < period.Milliseconds() {
-				period = time.Duration(theirs) * time.Millisecond
-			}
-			if c.writePair(f) != nil || ctx.Err() != nil {
-				break // the reader reports it
-			}
-			run.Sleep(ctx, period, c.pair.wake)
 		}
-		return nil //nolint:nilerr // as above
+		return nil
 	})
+}
+
+// heartbeat sends the position of an idle master, which draws an ack. With automatic failover it also sends the sender's
+// state, and a message that is due.
+func (c *peerConn) heartbeat() error {
+	if err := c.sendPosition(); err != nil || !c.pair.beats.Load() {
+		return err
+	}
+	f := pairFrame{Beat: c.s.beatFor(c)}
+	if out := c.pair.outbox.Load(); out != nil && c.sent.Load() >= out.behind {
+		c.pair.outbox.CompareAndSwap(out, nil)
+		f.Message = &out.Message
+	}
+	return c.writePair(f)
+}
+
+func (c *peerConn) heartbeatPeriod() time.Duration {
+	if !c.pair.beats.Load() {
+		return c.s.o.Heartbeat
+	}
+	period := min(c.s.tickPeriod(), c.s.o.Heartbeat)
+	// The peer may have a shorter timeout.
+	if theirs := c.pair.lastBeat().Period; theirs > 0 && theirs < period.Milliseconds() {
+		period = time.Duration(theirs) * time.Millisecond
+	}
+	return period
+}
+
+// wakeHeartbeats tells the other nodes of a change at once. It takes no lock.
+func (s *Service) wakeHeartbeats() {
+	if c, ok := s.state().Session.(*peerConn); ok {
+		run.Wake(c.pair.wake)
+	}
 }
 
 // maxRuns keeps a heartbeat within the limit of its frame.
 const maxRuns = 32
 
-func (p *pair) beatFor(c *peerConn) *pairBeat {
-	v := p.view.Load()
+func (s *Service) beatFor(c *peerConn) *pairBeat {
+	v := s.state()
+	fitness := s.fitness()
 	b := &pairBeat{
-		Willing:  p.wanted.Load() && (!p.s.o.Learner || v.Phase != failover.Slave),
+		Alone:    v.Phase == failover.Alone,
+		Willing:  v.Willing,
 		Paired:   v.Phase == failover.Master && v.Session == c,
 		Holds:    v.Ticket.Number != "",
-		Stalled:  p.stalled.Load(),
-		Declines: p.declines.Load(),
-		Polled:   p.polled.Load() != nil,
-		Host:     p.s.o.Host,
-		Period:   p.tick().Milliseconds(),
+		Stalled:  fitness.Has(role.Stalled),
+		Declines: fitness.Has(role.Declining | role.Stopping | role.Full),
+		Stopping: fitness.Has(role.Stopping),
+		Full:     fitness.Has(role.Full),
+		Polled:   s.witnesses.polled.Load() != nil,
+		Host:     s.o.Host,
+		Period:   s.tickPeriod().Milliseconds(),
 	}
-	all := p.witnesses()
+	all := s.witnesses.list()
 	for _, w := range all[:min(len(all), maxRuns)] {
 		b.Runs = append(b.Runs, w.Run)
 	}
 	return b
 }
 
-// receive takes the body of a [FramePair].
-func (p *pair) receive(c *peerConn, body []byte) error {
+// receivePair takes the body of a [FramePair].
+func (s *Service) receivePair(c *peerConn, body []byte) error {
 	var f pairFrame
 	if err := json.Unmarshal(body, &f); err != nil {
 		return fmt.Errorf("%v: %w", FramePair, err)
@@ -154,10 +202,14 @@ func (p *pair) receive(c *peerConn, body []byte) error {
 		was := c.pair.lastBeat()
 		c.pair.beat.Store(f.Beat)
 		if was.Paired != f.Beat.Paired {
-			p.s.changed()
+			s.changed()
 		}
 		if was.Period != f.Beat.Period {
 			run.Wake(c.pair.wake)
+		}
+		if f.Beat.Stopping && s.Role() == replication.Follower {
+			// The master waits for this node's decision.
+			_ = s.step(role.Tick{Links: []role.Link{s.link(c)}}) // that of a slave saves nothing
 		}
 	}
 	if f.Message == nil {
@@ -166,118 +218,108 @@ func (p *pair) receive(c *peerConn, body []byte) error {
 	if f.Message.Kind == failover.Release {
 		defer c.close() // a spare waits for that too
 	}
-	return p.step(func(m *pairMachine) error {
-		if f.Message.Kind == failover.Release && m.View().Session == c {
-			p.s.o.Logger.Info("released by the partner: this node continues alone", "partner", c.pair.peer.ID)
-			// A slave that releases a master with automatic failover does not come back soon.
-			if m.View().Phase != failover.Master || !p.wanted.Load() {
-				p.s.transfer.expectSlave()
-			}
-		}
-		return m.Receive(c, *f.Message)
-	})
+	return s.step(role.Receive{Conn: c, Message: *f.Message})
 }
 
-// introduce adds this node's side of a handshake to h.
-func (p *pair) introduce(h *Hello) {
-	p.do(func(m *pairMachine) {
-		hello := m.Hello()
-		h.Pair = &hello
-	})
-	// An election that led to nothing must not depose the master.
-	for h.Pair.Partner != "" && len(h.Epochs) > 0 && h.Epochs.newest().By == h.ID && h.Epochs.newest().Start >= h.End {
-		h.Epochs = h.Epochs[:len(h.Epochs)-1]
-	}
-}
-
-// welcomes reports whether new streams are under the rules. At a master that changes with [pair.switchPolicy].
-func (p *pair) welcomes() bool {
-	if p.s.Role() == replication.Leader {
-		return p.s.failsOver.Load()
-	}
-	return p.active()
+// ownPair returns this node's side of a handshake.
+func (s *Service) ownPair() *failover.Hello {
+	s.roles.mu.Lock()
+	defer s.roles.mu.Unlock()
+	return new(s.state().Hello(s.observe()))
 }
 
 var errCopy = errors.New("its directory is a copy of that of a node in this pair: start it with an empty one")
 
-// meet gives the hello of peer to the machine. It returns this node's side if it streams to peer under the rules.
-func (p *pair) meet(c *peerConn, peer side) (mine *failover.Hello, err error) {
-	if peer.Pair == nil || !p.welcomes() {
+// contest gives the hello of peer to the machine, which may make this node lead. It returns this node's side if it streams
+// to peer with automatic failover.
+func (s *Service) contest(c *peerConn, h Header, peer side) (*failover.Hello, error) {
+	me := side{s.identity(), c.header(FrameWelcome).Group}
+	if h.Type != FrameHello || peer.Pair == nil || mismatch(me, peer).Refuse != "" {
 		return nil, nil
 	}
-	err = p.step(func(m *pairMachine) error {
-		v := m.View()
-		twin := v.Phase == failover.Master && !v.Session.closed.Load() &&
-			peer.Pair.Node == v.Session.pair.peer.Pair.Node && peer.Listen != v.Session.pair.peer.Listen
-		if twin || peer.Pair.Node == p.node && peer.Incarnation != p.s.incarnation {
-			return errCopy
-		}
-		if v.Phase == failover.Waiting && (p.stalled.Load() || !p.s.isReady()) {
-			return nil
-		}
-		p.meeting = &peer.Hello
-		if v.Phase == failover.Waiting && m.IsBehind(peer.Pair.State) {
-			p.noteAhead(peer.Client)
-		}
-		serves, err := m.Meet(c, c.pair.turn, *peer.Pair, p.mayFound(peer))
-		if hello := m.Hello(); serves {
-			mine = &hello
-		}
-		return err
-	})
-	return mine, err
+	s.roles.mu.Lock()
+	defer s.roles.mu.Unlock()
+	if err := s.takeRelease(peer); err != nil || !s.state().Rules {
+		return nil, err
+	}
+
+	v := s.state()
+	if peer.Pair.Node == s.node && peer.Incarnation != s.incarnation {
+		return nil, errCopy
+	}
+	if partner, _ := v.Session.(*peerConn); v.Phase == failover.Master && !partner.closed.Load() &&
+		peer.Pair.Node == partner.pair.peer.Pair.Node && peer.Listen != partner.pair.peer.Listen {
+		return nil, errCopy
+	}
+	if v.Phase == failover.Waiting && role.Older(s.observe().Disk, peer.Pair.State) {
+		s.noteAhead(peer.Client)
+	}
+
+	meet := role.Meet{Conn: c, Turn: c.pair.turn, Peer: *peer.Pair, OnlyTwo: s.onlyWith(&peer.Hello)}
+	if err := s.stepLocked(&occasion{}, meet); err != nil || !s.state().Serves(c) {
+		return nil, err
+	}
+	return new(s.state().Hello(s.observe())), nil
 }
 
-// mayFound reports whether the name servers know no node but this one and peer.
-func (p *pair) mayFound(peer side) bool {
-	third := func(addr string) bool { return addr != p.s.o.Advertise && addr != peer.Listen }
-	return p.wanted.Load() && !p.s.o.Learner && len(p.witnesses()) > 0 && !slices.ContainsFunc(p.knownNodes(), third)
+// takeRelease makes this slave lead if the hello of former releases it. The caller holds roles.mu.
+func (s *Service) takeRelease(former side) error {
+	if former.Successor != s.o.ID {
+		return nil
+	}
+	s.mu.Lock()
+	rec := s.rec
+	s.mu.Unlock()
+	if rec.Group != former.Group || !s.state().Follows() || max(rec.Heard, rec.Epochs.Last()) != former.Epochs.Last() {
+		return nil
+	}
+	if forkPoint(rec.Epochs, s.Written(), former.Epochs, former.End) < former.End {
+		return fmt.Errorf("%s has stepped down for this node, which has lost the end of the log since: "+
+			"run 'mqadmin promote -b %s --accept-loss'", former.ID, former.Client)
+	}
+	return s.stepLocked(&occasion{}, role.Released{Epoch: former.Epochs.Last()})
 }
 
 // awaitConfirmation makes the winner of a handshake lead. It leaves the ack to the stream's reader.
-func (p *pair) awaitConfirmation(c *peerConn) error {
+func (s *Service) awaitConfirmation(c *peerConn) error {
 	head, err := c.br.Peek(HeaderBytes) // housekeeping or the partner's next hello ends the wait
 	if err != nil {
 		return err
 	}
-	h, _, err := ParseFrame(head)
-	if err != nil || h.Type != FrameAck {
+	switch h, err := ParseHeader(head); {
+	case err != nil:
+		return err
+	case h.Type == FramePair: // the release of a slave that cannot save
+		_, body, err := c.read()
+		if err == nil {
+			err = s.receivePair(c, body)
+		}
+		return cmp.Or(err, io.EOF)
+	}
+	if h, _, err := ParseFrame(head); err != nil || h.Type != FrameAck {
 		return errors.Join(errors.New("the first frame of the slave is no ack"), err)
 	}
-	return p.step(func(m *pairMachine) error {
-		if m.Confirmed(c); m.View().Session != c {
-			return io.EOF
-		}
-		p.watch.renew = true // the slave may have lost its ticket
-		return nil
-	})
+	if err := s.step(role.FirstAck{Conn: c}); err != nil || s.state().Session != c {
+		return cmp.Or(err, io.EOF)
+	}
+	return nil
 }
 
-// giveUp releases the master of a slave that cannot store what comes over c. A new connection would fail in the same way, and
-// cost an election each time.
-func (p *pair) giveUp(c *peerConn) {
-	p.do(func(m *pairMachine) {
-		if m.View().Session == c && c.pair.peer.Pair != nil {
-			m.Release()
-		}
-	})
+// awaitHangUp waits until the other side has read a release, if this side has sent one. Only the reader may call it.
+func (c *peerConn) awaitHangUp() {
 	if c.pair.released.Load() {
-		_, _, _ = c.read() // until the master hangs up
+		_, _, _ = c.read() // it discards everything
 	}
 }
 
-// ended notes the end of c. A master keeps the session for now: with a grant it acknowledges the appends that wait.
-func (p *pair) ended(c *peerConn) {
+// connectionEnded reports the end of c to the machine.
+func (s *Service) connectionEnded(c *peerConn) {
 	c.close()
-	if p.view.Load().Session != c {
+	if s.state().Session != c {
 		return
 	}
-	p.do(func(m *pairMachine) {
-		if m.View().Phase != failover.Master {
-			m.Leave(c)
-		}
-		if t := m.View().Ticket; t.Run != "" {
-			p.probe(c.pair.peer.Listen, t)
-		}
-	})
+	_ = s.step(role.Ended{Conn: c}) // it fails only after Close
+	if t := s.state().Ticket; t.Run != "" {
+		s.probe(c.pair.peer.Listen, t)
+	}
 }

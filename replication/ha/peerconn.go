@@ -14,6 +14,7 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/borrow"
+	"rmq/internal/run"
 )
 
 // peerConn is a connection to another node, of either kind. Any goroutine may write frames; one
@@ -36,7 +37,7 @@ type peerConn struct {
 	head    []byte
 	bufs    [2][]byte
 	iov     net.Buffers
-	wrote   int64 // nanoseconds: the last frame that went
+	wrote   int64 // nanoseconds: the last frame with a position of the log
 
 	// Of a master's connection.
 	replica   *replica
@@ -62,14 +63,14 @@ func newPeerConn(s *Service, conn net.Conn) *peerConn {
 		limit: maxHelloBytes,
 	}
 	c.br = bufio.NewReaderSize(countingReader{conn, &c.pair.reads}, 64<<10)
-	c.pair.turn = s.pair.view.Load().Turn
+	c.pair.turn = s.state().Turn
 	c.pair.wake = make(chan struct{}, 1)
 	c.pair.done = make(chan struct{})
 	c.heard.Store(s.hops.now())
 	return c
 }
 
-// track registers the connection for Close and demote. It returns false if the node is closing.
+// track registers the connection for Close and a change of the role. It returns false if the node is closing.
 func (c *peerConn) track() bool {
 	c.s.mu.Lock()
 	defer c.s.mu.Unlock()
@@ -90,6 +91,7 @@ func (c *peerConn) close() {
 	if !c.closed.Swap(true) {
 		_ = c.conn.Close() // the reader reports the error
 		close(c.pair.done)
+		run.Wake(c.pair.wake)
 	}
 }
 
@@ -102,10 +104,6 @@ func (c *peerConn) write(h Header, body []byte) error {
 
 // writeLocked is write for a caller that holds writing.
 func (c *peerConn) writeLocked(h Header, body []byte) error {
-	if h.Type == FramePair {
-		// It has no position and draws no ack, so it must not postpone the heartbeat that keeps an idle slave in sync.
-		defer func(before int64) { c.wrote = before }(c.wrote)
-	}
 	c.head = AppendHeader(c.head[:0], h, body)
 	return c.writeRaw(c.head, body)
 }
@@ -113,7 +111,9 @@ func (c *peerConn) writeLocked(h Header, body []byte) error {
 // writeRaw sends head and body with one call. Called with writing held.
 // from has the result from which body may be borrowed.
 func (c *peerConn) writeRaw(head, body []byte, from ...*engine.RawResult) error {
-	c.wrote = c.s.hops.now()
+	if c.stock {
+		c.wrote = c.s.hops.now()
+	}
 	if len(body) == 0 {
 		_, err := c.conn.Write(head)
 		return err
@@ -158,12 +158,9 @@ func (c *peerConn) writeJSONWith(h Header, v any) error {
 
 // header returns a header of type t with this node's group, epoch and end of log.
 func (c *peerConn) header(t FrameType) Header {
-	c.s.mu.Lock()
-	group := c.s.rec.Group
-	c.s.mu.Unlock()
 	h := Header{
 		Type:  t,
-		Group: group,
+		Group: c.s.recordedGroup(),
 		Epoch: c.s.epochs.Load().Last(),
 	}
 	if c.s.isOpen() {
@@ -229,9 +226,9 @@ func (c *peerConn) readBody(n int) ([]byte, error) {
 	return body, nil
 }
 
-// beat closes the connection if the peer has been silent for too long. Otherwise it sends a heartbeat to an idle slave.
-// A connection that is being written to needs none.
-func (c *peerConn) beat() {
+// checkSilence closes the connection if the peer has been silent for too long. It also sends Apache's heartbeat to an idle
+// Apache slave.
+func (c *peerConn) checkSilence() {
 	s := c.s
 	silence := s.hops.now() - c.heard.Load()
 	if silence > int64(s.o.Housekeeping) {
@@ -245,22 +242,23 @@ func (c *peerConn) beat() {
 		return
 	}
 	defer c.writing.Unlock()
-	if c.replica == nil {
-		return
-	}
-
-	idle := time.Duration(s.hops.now() - c.wrote)
-	switch {
-	case c.stock && idle >= s.o.StockBeat:
+	if c.stock && time.Duration(s.hops.now()-c.wrote) >= s.o.StockBeat {
 		head := appendStockHeader(c.head[:0], c.sent.Load(), 0)
 		_ = c.writeRaw(head, nil) // the reader sees what went wrong
-	case !c.stock && idle >= s.o.Heartbeat*9/10:
-		h := c.dataHeader(c.sent.Load())
-		_ = c.writeLocked(h, nil)
 	}
 }
 
-// dataHeader returns the header for log bytes, or none, at pos, and notes its confirmed position as sent.
+// sendPosition sends a slave an empty data frame, unless it has had a data frame within a heartbeat.
+func (c *peerConn) sendPosition() error {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	if c.replica == nil || time.Duration(c.s.hops.now()-c.wrote) < c.s.o.Heartbeat*9/10 {
+		return nil
+	}
+	return c.writeLocked(c.dataHeader(c.sent.Load()), nil)
+}
+
+// dataHeader returns the header for log bytes, or none, at pos, and notes it as sent. The caller holds writing.
 func (c *peerConn) dataHeader(pos int64) Header {
 	s := c.s
 	epoch, _ := s.epochs.Load().At(pos)
@@ -276,6 +274,7 @@ func (c *peerConn) dataHeader(pos int64) Header {
 		h.Flags |= FlagNeeded
 	}
 	c.confirmed.Store(h.Confirm)
+	c.wrote = s.hops.now()
 	return h
 }
 
@@ -313,6 +312,7 @@ func (c *peerConn) serves(r *replica, stock bool) {
 	defer c.writing.Unlock()
 	c.replica = r
 	c.stock = stock
+	c.wrote = c.s.hops.now()
 }
 
 // ended reports whether err is the ordinary end of a connection.

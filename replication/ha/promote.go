@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"rmq/engine"
-	"rmq/internal/witness"
 	"rmq/replication"
+	"rmq/replication/ha/internal/role"
 )
 
 // LossError refuses a promotion that may lose acked messages.
@@ -74,95 +74,70 @@ const promoteFlush = time.Second
 // Promote implements [replication.Promoter]. Nothing keeps the old master from taking writes until it
 // learns the new epoch, which this node announces as soon as the old master can be reached. [Service.Transfer] has no such risk.
 func (s *Service) Promote(ctx context.Context, acceptLoss bool) (r replication.PromoteReport, err error) {
-	if s.pair.active() && s.Role() == replication.Follower {
-		s.pair.pollOnce(ctx) // the operator may have just stopped the master
-		if master := s.pair.runningMaster(); master != "" {
-			return r, witness.MasterRuns(master)
-		}
+	if st := s.state(); st.Rules && st.Follows() {
+		s.pollOnce(ctx) // the operator may have just stopped the master
 	}
-	err = s.pair.step(func(m *pairMachine) error {
-		if err := s.pair.betterChoice(); err != nil {
-			return err
-		}
-		if r, err = s.promote(ctx, acceptLoss); err == nil {
-			m.Overrule(true)
-		}
-		return err
-	})
-	return r, err
+	p := &promotion{ctx: ctx, acceptLoss: acceptLoss}
+	err = s.stepWith(&occasion{promotion: p}, role.Promote{Objection: s.objection()})
+	r = p.report
+	switch {
+	case errors.Is(err, role.ErrLeads):
+		return r, fmt.Errorf("%s leads already, in epoch %d", s.o.ID, s.epochs.Load().Last())
+	case err != nil:
+		return r, err
+	}
+	r.Epoch = s.epochs.Load().Last()
+	s.o.Logger.Warn("promoted to master: make sure that the old master is stopped",
+		"epoch", r.Epoch, "end", r.End, "lastSeen", r.LastSeen, "ageMillis", r.AgeMS, "mayLose", r.MayLose)
+	return r, nil
 }
 
-func (s *Service) promote(ctx context.Context, acceptLoss bool) (replication.PromoteReport, error) {
-	s.applying.Lock()
-	defer s.applying.Unlock()
+// promotion is a call of Promote.
+type promotion struct {
+	ctx        context.Context //nolint:containedctx // it lives as long as the call
+	acceptLoss bool
+	report     replication.PromoteReport
+}
 
+// checkLoss performs [role.CheckLoss], and leaves a log that ends with a whole record. The caller holds applying.
+func (s *Service) checkLoss(p *promotion) error {
+	ctx := p.ctx
 	// Readers see the log to its end once this node leads, and what its master acked survives a power cut of this node.
 	soon, cancel := context.WithTimeout(ctx, promoteFlush)
 	defer cancel()
 	if err := s.Flush(soon); err != nil && soon.Err() == nil {
-		return replication.PromoteReport{}, err
+		return err
 	}
 
 	if s.o.CheckPromotion != nil && s.Role() == replication.Follower {
 		if err := s.o.CheckPromotion(); err != nil {
-			return replication.PromoteReport{}, err
+			return err
 		}
 	}
 
 	// A stream can end inside a record, which nobody was told is stored. Nothing else is ever truncated here.
 	end, endErr := s.WholeEnd(ctx)
-	if errors.Is(endErr, engine.ErrRepairing) && acceptLoss && s.Role() != replication.Leader {
+	if errors.Is(endErr, engine.ErrRepairing) && p.acceptLoss {
 		if endErr = s.AcceptLoss(ctx); endErr == nil {
 			end, endErr = s.WholeEnd(ctx)
 		}
 	}
 
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.Role() == replication.Leader {
-		return replication.PromoteReport{}, fmt.Errorf("%s leads already, in epoch %d", s.o.ID, s.rec.Epochs.Last())
-	}
-
 	// MayLose is 0 where nothing can be lost, and negative where that is not known.
-	r := s.report()
-	if errors.Is(endErr, engine.ErrRepairing) {
-		r.MayLose = -1
-		return r, fmt.Errorf("this node's log is corrupt at %d, and the master that may have an intact copy "+
+	s.mu.Lock()
+	p.report = s.report()
+	stopped := s.lastSeen.bye
+	s.mu.Unlock()
+	switch {
+	case errors.Is(endErr, engine.ErrRepairing):
+		p.report.MayLose = -1
+		return fmt.Errorf("this node's log is corrupt at %d, and the master that may have an intact copy "+
 			"does not respond: start the master, accept the loss, or promote another: %w", end, endErr)
+	case p.report.MayLose != 0 && !p.acceptLoss:
+		return &LossError{p.report, stopped}
+	case endErr != nil || end >= s.Written():
+		return endErr
 	}
-	if r.MayLose != 0 && !acceptLoss {
-		return r, &LossError{r, s.lastSeen.bye}
-	}
-
-	if endErr != nil {
-		return r, endErr
-	}
-	if end < s.Written() {
-		if err := s.Retract(ctx, end); err != nil {
-			return r, err
-		}
-		r.End = end
-	}
-
-	// A read-only master keeps Former: it may not have announced its last promotion yet.
-	if s.Role() == replication.Follower {
-		s.rec.Former = s.master
-	}
-	if s.rec.Partner != "" {
-		// The partner may win its ticket unseen, and must still give way.
-		s.rec.Heard = max(s.rec.Heard, s.rec.Epochs.Last()) + PromotionStep
-	}
-	how := takeover{promoted: s.Role() == replication.Follower, lossless: r.MayLose == 0, showsAll: true}
-	if err := s.leadLocked(how); err != nil {
-		return r, err
-	}
-	s.endStartWaitLocked()
-	r.Epoch = s.rec.Epochs.Last()
-
-	for c := range s.conns {
-		c.close()
-	}
-	s.o.Logger.Warn("promoted to master: make sure that the old master is stopped",
-		"epoch", r.Epoch, "end", r.End, "lastSeen", r.LastSeen, "ageMillis", r.AgeMS, "mayLose", r.MayLose)
-	return r, nil
+	p.report.End = end
+	return s.Retract(ctx, end)
 }

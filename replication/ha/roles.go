@@ -3,87 +3,110 @@ package ha
 import (
 	"context"
 	"fmt"
+	"sync"
+	"sync/atomic"
 
 	"rmq/internal/run"
 	"rmq/replication"
+	"rmq/replication/ha/internal/failover"
+	"rmq/replication/ha/internal/role"
 )
 
-// startsAsFollower decides the role at a start. The epoch file outranks the configuration: a promoted slave leads, and its
-// former master follows.
-func (s *Service) startsAsFollower() bool {
-	rec := &s.rec
-	switch {
-	case rec.Role == roleFollower:
-		return true
-	case s.o.Failover && (!s.o.Slave || s.o.Symmetric):
-		wasSlave := rec.Asked == "slave" || rec.Asked == "" && rec.Leader != ""
-		return rec.Role != roleLeader && (wasSlave || len(rec.Epochs) == 0)
-	case !s.o.Slave:
-		return false
-	}
-	// But an operator who has configured it as a slave since its promotion has chosen another master, and a copied directory
-	// records the promotion of another node.
-	if rec.Asked != "" && rec.Asked != s.o.asked() || rec.Epochs.newest().By != s.o.ID {
-		rec.Role = ""
-	}
-	return rec.Role != roleLeader
+// roles runs the state machine that decides this node's role.
+type roles struct {
+	state   atomic.Pointer[role.State] // after the last actions
+	fitness atomic.Uint32              // a [role.Fitness]
+
+	mu      sync.Mutex // held over a step and its I/O; it comes before the locks of Service
+	machine *role.Machine
+	watch   watch
 }
 
-// begin starts the role of this node: it follows, waits read-only, or leads.
-func (s *Service) begin(follower bool) error {
+// occasion has what the actions of one event need beside the machine's decision.
+type occasion struct {
+	adopt     func(failover.Saved) error // for [role.Follow]
+	promotion *promotion                 // for [role.Promote]
+	frozen    bool                       // the step holds Service.applying
+}
+
+func (s *Service) state() *role.State {
+	return s.roles.state.Load()
+}
+
+func (s *Service) fitness() role.Fitness {
+	return role.Fitness(s.roles.fitness.Load())
+}
+
+// setUnfit adds or removes a reason not to lead. The other nodes get it at once.
+func (s *Service) setUnfit(reason role.Fitness, has bool) {
+	var was role.Fitness
+	if has {
+		was = role.Fitness(s.roles.fitness.Or(uint32(reason)))
+	} else {
+		was = role.Fitness(s.roles.fitness.And(^uint32(reason)))
+	}
+	if was.Has(reason) != has && s.state().Rules {
+		s.wakeHeartbeats()
+		s.changed()
+	}
+}
+
+// step gives e to the machine, and performs its actions.
+func (s *Service) step(e role.Event) error {
+	return s.stepWith(&occasion{}, e)
+}
+
+func (s *Service) stepWith(at *occasion, e role.Event) error {
+	s.roles.mu.Lock()
+	defer s.roles.mu.Unlock()
+	return s.stepLocked(at, e)
+}
+
+// stepLocked is stepWith for a caller that holds roles.mu.
+func (s *Service) stepLocked(at *occasion, e role.Event) error {
+	defer func() {
+		if at.frozen {
+			s.applying.Unlock()
+		}
+	}()
+	m := s.roles.machine
+	for {
+		actions, err := m.Step(s.observe(), e)
+		var done role.Done
+		for i := 0; i < len(actions) && done.Err == nil; i++ {
+			done.Err = s.perform(at, actions[i])
+		}
+		s.publish(m.State())
+		if !m.Busy() {
+			return err
+		}
+		e = done
+	}
+}
+
+// observe returns the condition of this node. The caller holds roles.mu.
+func (s *Service) observe() role.Observation {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	o := role.Observation{
+		Disk:    s.diskLocked(),
+		Epoch:   s.rec.Epochs.Last(),
+		Lost:    s.rec.Lost,
+		Loading: !s.isReady(),
+		Fitness: s.fitness(),
+	}
+	o.Overdue, o.Silent = s.roles.watch.verdicts(s.state())
+	return o
+}
 
-	// Only a master keeps epochs that begin after its log's end: its slaves may have their bytes.
-	if follower {
-		s.rec.Epochs = s.rec.Epochs.upTo(s.Appended())
-	}
-	// Publish a copy: the next save overwrites the record while others read the epochs.
-	epochs := s.rec.Epochs
-	s.epochs.Store(&epochs)
-
-	log := s.o.Logger
-	switch {
-	case follower:
-		if !s.o.Slave && !s.pair.active() {
-			log.Warn("another broker was promoted while this one was away: this master starts as its slave",
-				"leader", s.rec.Leader, "fix", "set brokerRole=SLAVE and a brokerId above 0, or promote this node")
-		}
-		if s.master == "" {
-			s.master = s.rec.Leader
-			s.mClient = s.rec.Client
-		}
-		s.role.Store(int32(replication.Follower))
-		s.changed()
-		return nil
-	case s.o.Slave && !s.pair.active():
-		log.Warn("this slave was promoted: it starts as master", "fix", "set brokerRole to a master's and brokerId=0")
-	}
-
-	if s.mode != s.o.Mode && !s.o.Slave && !s.pair.active() {
-		log.Warn("this master and its slave stay in dual write, though brokerRole is ASYNC_MASTER here",
-			"fix", "set brokerRole=SYNC_MASTER; "+
-				"to end dual write, start this broker with that once, and then with ASYNC_MASTER")
-	}
-
-	// One of the slaves may have been promoted, see startwait.go.
-	if len(s.rec.Slaves) > 0 {
-		s.why = startWaitWhy
-		s.started = make(chan struct{})
-	}
-	if s.rec.Lost {
-		s.why = fmt.Sprintf("the machine went down under asynchronous flush, or its disk failed, "+
-			"so slaves may hold acked messages that this log has lost: waiting to hear of %d of %v; "+
-			"or promote this node and accept the loss",
-			s.rec.mustHear(s.o.InSyncReplicas), s.rec.Replicas)
-		log.Warn("this broker takes no messages yet", "why", s.why)
-	}
-	if s.rec.Lost || s.started != nil {
-		s.role.Store(int32(replication.ReadOnly))
-		s.changed()
-		return nil
-	}
-	return s.leadLocked(takeover{})
+// diskLocked describes the log and the epoch file. The caller holds mu.
+func (s *Service) diskLocked() failover.State {
+	st := failover.State{Node: s.node, End: s.Appended()}
+	st.Partner = s.rec.Partner
+	st.Heard = max(s.rec.Heard, s.rec.Epochs.Last())
+	st.LastEpoch, _ = s.rec.Epochs.At(st.End - 1)
+	st.Preferred = s.rec.Epochs.newest().By == s.o.ID || len(s.rec.Epochs) == 0 && !s.o.Slave && !s.o.Learner
+	return st
 }
 
 // isReady reports whether the log may change, see Options.Ready.
@@ -96,76 +119,170 @@ func (s *Service) isReady() bool {
 	}
 }
 
-// takeover describes how a node comes to lead. The zero value is the restart of a master.
-type takeover struct {
-	promoted bool // it replaces another master
-	lossless bool // see [Epoch.Lossless]
-	showsAll bool // readers see its whole log at once, even where one copy does not count
+// publish makes now the state that other goroutines read, and wakes those that depend on the change.
+func (s *Service) publish(now role.State) {
+	was := s.state()
+	if now == *was {
+		return
+	}
+	s.roles.state.Store(&now)
+	if now.Rules != was.Rules || now.Willing != was.Willing {
+		s.changed()
+		s.wakeHeartbeats()
+		run.Wake(s.wakeWatch)
+		run.Wake(s.witnesses.wake)
+		run.Wake(s.turn)
+	}
+	if now.Turn == was.Turn {
+		return
+	}
+
+	s.wait.reset()
+	if now.Rules {
+		s.changed()
+		s.wakeHeartbeats()
+	}
+	switch {
+	case now.Phase == failover.Master && was.Phase == failover.Alone:
+		s.roles.watch = watch{}
+		now.Session.(*peerConn).pair.progress = progress{}
+	case now.Phase == failover.Waiting && was.Phase != failover.Slave:
+		run.Wake(s.turn)
+	}
+	if was.Phase == failover.Starting {
+		s.holdOff.end()
+	}
 }
 
-// leadLocked starts a new epoch at the end of the log. The caller holds mu and appends nothing meanwhile. The epoch is
-// on disk before its first message is taken, so that no two leaders use the same number.
-func (s *Service) leadLocked(t takeover) error {
-	rec := s.rec
-	s.addEpoch(&rec, t.promoted, t.lossless)
-	if t.promoted || s.pair.active() {
-		rec.lead()
+// freeze keeps a stream from changing the log until the step ends.
+func (s *Service) freeze(at *occasion) {
+	if !at.frozen {
+		s.applying.Lock()
+		at.frozen = true
 	}
-	if err := s.saveLocked(rec); err != nil {
-		return err
+}
+
+func (s *Service) perform(at *occasion, action role.Action) error {
+	switch a := action.(type) {
+	case role.Become:
+		s.become(a)
+	case role.Send:
+		s.sendMessage(a.Conn.(*peerConn), a.Message, a.Behind)
+	case role.Close:
+		if c := a.Conn.(*peerConn); !c.pair.released.Load() {
+			c.close()
+		}
+		s.freeze(at) // a frame may be half applied
+	case role.CloseAll:
+		for _, c := range s.connections() {
+			c.close()
+		}
+	case role.Log:
+		s.logDecision(a)
+	case role.Claim:
+		s.startClaim(a.Ticket)
+	case role.Yield:
+		s.startYield(a.Conn.(*peerConn))
+	case role.Sync:
+		return s.Flush(s.running)
+	case role.CheckLoss:
+		s.freeze(at)
+		return s.checkLoss(at.promotion)
+	case role.SaveLead:
+		return s.saveLead(at, a)
+	case role.SavePartner:
+		return s.savePartner(at, a)
+	case role.SaveFollower:
+		return s.saveFollower(a)
+	case role.Adopt:
+		s.freeze(at)
+		return at.adopt(a.Saved)
 	}
-	s.takeOfficeLocked(nil, t.showsAll)
 	return nil
 }
 
-// addEpoch adds an epoch of this node at the end of the log to rec. The caller holds mu.
-func (s *Service) addEpoch(rec *record, promoted, lossless bool) {
-	if rec.Group == 0 {
-		rec.Group = newGroup()
+func (s *Service) logDecision(l role.Log) {
+	var fields []any
+	if c, ok := l.Peer.(*peerConn); ok {
+		fields = append(fields, "peer", c.pair.peer.ID)
 	}
-	end := s.Appended()
-	rec.Peers = s.peersUntil(end)
-	rec.Lease = false
-	rec.Lost = false
-	rec.Mode = s.mode.String()
-	rec.Asked = s.o.asked()
-	if s.Flushed() >= end {
-		// All earlier acked messages are on this disk.
-		rec.Replicas = nil
+	if w := s.roles.machine.State().Ticket.Witness; w != "" {
+		fields = append(fields, "witness", w)
 	}
-	epoch := Epoch{
-		Epoch:    rec.next(s.o.ID, promoted),
-		Start:    end,
-		By:       s.o.ID,
-		Run:      s.incarnation,
-		Lossless: lossless,
-	}
-	rec.Epochs = rec.Epochs.add(epoch).prune(s.Min())
+	s.o.Logger.Log(context.Background(), l.Level, l.Text, fields...)
 }
 
-// takeOfficeLocked begins to take appends in the newest epoch.
-func (s *Service) takeOfficeLocked(partner *peerConn, showsAll bool) {
+// become is the only function that changes the role.
+func (s *Service) become(b role.Become) {
+	partner, _ := b.Partner.(*peerConn)
+	if b.Expects {
+		s.transfer.expectSlave()
+	}
+	defer s.changed()
+
+	if b.Role == role.Leader {
+		s.submit.Lock() // each append is wholly before or after the change
+		defer s.submit.Unlock()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		switch {
+		case s.closed:
+		case s.Role() == replication.Leader:
+			s.transfer.change(s.policyLocked(b.Rules, partner))
+		default:
+			s.prepareLeadLocked(b, partner)
+			// The role changes last: appends begin as soon as they see it, and need the marks in place.
+			s.role.Store(int32(b.Role))
+		}
+		return
+	}
+
+	if replication.Role(s.role.Swap(int32(b.Role))) == replication.Follower {
+		return
+	}
+	// The first call ends all waits for slaves, the second those of appends that came in between. Then no append runs
+	// any more, and readers see no more until a leader confirms more.
+	s.transfer.follow()
+	s.submit.Lock()
+	s.transfer.follow()
+	if b.Role == role.Follower {
+		s.SetConfirm(s.Visible())
+	}
+	s.submit.Unlock()
+	if b.Role != role.Follower {
+		return
+	}
+
+	s.mu.Lock()
+	s.master = s.rec.Leader
+	s.mu.Unlock()
+	for _, c := range s.slaveStreams() {
+		if c != partner {
+			c.close()
+		}
+	}
+}
+
+// prepareLeadLocked sets the marks for the first append of the newest epoch.
+func (s *Service) prepareLeadLocked(b role.Become, partner *peerConn) {
 	end := s.Appended()
+	inherited := s.rec.Epochs.upTo(end-1).newest().By != s.o.ID
+	showsAll := b.Shows == role.All || b.Shows == role.Inherited && inherited
 	confirmed := end
 	if !showsAll && (partner != nil || s.transfer.strict) {
 		confirmed = s.Visible()
 	}
 	s.why = ""
-	s.failsOver.Store(s.pair.active())
 	s.transfer.group.Store(s.rec.Group)
-	s.transfer.lead(s.policyLocked(partner), confirmed)
-	// The role changes last: appends begin as soon as they see it, and need the marks in place.
-	s.role.Store(int32(replication.Leader))
+	s.transfer.lead(s.policyLocked(b.Rules, partner), confirmed)
 	s.o.Logger.Info("this node leads",
 		"epoch", s.rec.Epochs.Last(), "from", end, "mode", s.roleLocked().Mode, "group", fmt.Sprintf("%016x", s.rec.Group))
-	s.changed()
-	run.Wake(s.pair.wake)
 }
 
-func (s *Service) policyLocked(partner *peerConn) policy {
-	s.rec.Paired = s.rec.Paired && s.failsOver.Load()
+func (s *Service) policyLocked(rules bool, partner *peerConn) policy {
+	s.rec.Paired = s.rec.Paired && rules
 	// Until its slave has the setting too, a master keeps the promise that it has made so far.
-	plain := !s.failsOver.Load() || !s.rec.Paired && len(s.rec.Slaves) > 0
+	plain := !rules || !s.rec.Paired && len(s.rec.Slaves) > 0
 	if partner == nil && plain {
 		return policy{waits: s.mode == replication.Sync}
 	}
@@ -173,86 +290,18 @@ func (s *Service) policyLocked(partner *peerConn) policy {
 	return policy{waits: waits, pairOnly: waits, partner: partner}
 }
 
-// dropPartialRecord prepares the log of a slave for an epoch of its own. A stream can end inside a record, which nobody
-// was told is stored.
-func (s *Service) dropPartialRecord(ctx context.Context) error {
-	if err := s.awaitOwn(ctx); err != nil {
-		return err
-	}
-	s.applying.Lock()
-	defer s.applying.Unlock()
-	end, err := s.WholeEnd(ctx)
-	if err == nil && end < s.Written() {
-		err = s.Retract(ctx, end)
-	}
-	return err
+// SetFailover changes Options.Failover. The rules hold until the partners have parted.
+func (s *Service) SetFailover(on bool) {
+	_ = s.step(role.Configure{Failover: on}) // it fails only after Close
 }
 
-// stopLeading makes this node a follower, and reports whether it was none.
-func (s *Service) stopLeading() bool {
-	s.mu.Lock() // keeps leadLocked from making this node lead meanwhile
-	was := s.Role()
-	s.role.Store(int32(replication.Follower))
-	s.mu.Unlock()
-	if was == replication.Follower {
-		return false
-	}
-
-	// The first call ends all waits for slaves, the second those of appends that came in between. Then no append runs
-	// any more, and readers see no more until the new leader confirms more.
-	s.transfer.follow()
-	s.submit.Lock()
-	s.transfer.follow()
-	s.SetConfirm(s.Visible())
-	s.submit.Unlock()
-	return true
+// DeclineLead keeps a master with automatic failover from switching over to this node, or ends that. This node still
+// takes over from one that stops or fails.
+func (s *Service) DeclineLead(decline bool) {
+	s.setUnfit(role.Declining, decline)
 }
 
-// demote makes this master a slave of leader, because a peer has reported a newer epoch.
-func (s *Service) demote(epoch int64, leader, client string) error {
-	return s.pair.step(func(m *pairMachine) error {
-		if epoch <= s.epochs.Load().Last() {
-			return nil // it has won an election meanwhile
-		}
-		return s.stepDown(m, func(rec *record) {
-			s.o.Logger.Warn("another broker is master now: this one becomes its slave",
-				"master", leader, "epoch", epoch, "own", rec.Epochs.Last())
-			rec.Leader = leader
-			rec.Client = client
-			rec.Heard = max(rec.Heard, epoch)
-		})
-	})
-}
-
-// stepDown makes this master a slave of the node that choose puts into the record.
-func (s *Service) stepDown(m *pairMachine, choose func(*record)) error {
-	if !s.stopLeading() {
-		return nil
-	}
-	m.Overrule(false)
-
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	rec := s.rec
-	rec.Role = roleFollower
-	rec.Former = ""
-	rec.Mode = s.mode.String()
-	rec.Asked = s.o.asked()
-	choose(&rec)
-
-	s.master = rec.Leader
-	s.mClient = rec.Client
-	s.mClientSent = false
-	s.why = ""
-	clear(s.reported)
-	clear(s.compared)
-	s.endStartWaitLocked()
-
-	err := s.saveLocked(rec)
-	for c := range s.conns {
-		c.close()
-	}
-	s.changed()
-	run.Wake(s.turn)
-	return err
+// Stopping announces Close. From now on a master with automatic failover gives this node the lead only by failing.
+func (s *Service) Stopping() {
+	s.setUnfit(role.Stopping, true)
 }

@@ -3,6 +3,7 @@ package ha
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -21,34 +22,42 @@ import (
 	"rmq/internal/run"
 	"rmq/internal/watermark"
 	"rmq/replication"
+	"rmq/replication/ha/internal/failover"
+	"rmq/replication/ha/internal/role"
 )
 
 // Service is one node of a log with a master and slaves: a [replication.Log] whose leader an operator
 // chooses ([replication.Promoter]). It is the HAService of Apache RocketMQ, with the store inside.
 //
 // Its goroutines: accept, housekeeping, events, start-up wait, client (follows a master while this node is a slave),
-// announcer (calls former masters), and four a connection. All methods are safe for concurrent use.
+// announcer (calls former masters), the supervisor and the polls of automatic failover, and five a connection. All methods are safe for concurrent use.
 type Service struct {
 	*engine.Store
 	o           Options
 	incarnation string
 	hops        hopTimes
 	transfer    *GroupTransfer
-	pair        *pair
+	node        string // the random id for automatic failover
+	roles       roles
+	witnesses   witnesses
+	wait        waiting
+	holdOff     holdOff
 	stockPeers  []netip.Prefix
 	pace        pace
 	listener    net.Listener
 	guests      replication.Guests
 	group       *run.Group
+	// running ends the waits of a step for the disk. Close cancels it before the group.
+	running     context.Context //nolint:containedctx // it is the life of the node
+	stopRunning context.CancelFunc
 
-	patience  atomic.Int64 // slaveTimeout, which may change
-	role      atomic.Int32
+	patience  atomic.Int64  // slaveTimeout, which may change
+	role      atomic.Int32  // only become changes it
 	followed  atomic.Bool   // the present session has followed a master, and its loss was not logged yet
 	handsOver atomic.Bool   // Close leaves the lead to a slave
 	submit    sync.RWMutex  // shared by appends; exclusive to end a leadership
 	held      chan struct{} // guarded by submit; appends wait until a switch-over closes it
 	switching sync.Mutex    // held during a switch-over
-	failsOver atomic.Bool   // the slaves of this master were welcomed with automatic failover
 	// applying is held to change the log of a node that does not lead.
 	applying sync.Mutex
 	epochs   atomic.Pointer[Epochs]
@@ -67,21 +76,20 @@ type Service struct {
 	left        map[string]int64     // by id: the end of what was sent to a slave whose stream has ended
 	mID         string               // the id of the master
 	why         string               // why this node takes no appends, for users; "" if there is no special reason
-	reported    map[string]bool      // the slaves that have connected during the start-up wait
 	compared    map[string]bool      // after a power cut: the slaves whose whole log this node has
 	conns       map[*peerConn]struct{}
-	started     chan struct{} // closed when the start-up wait ends; nil if this node has none
 	lastSeen    lastSeen
 	closed      bool
 
 	docs   docs
 	logged run.Seldom // refusals that were logged
 
-	opened chan struct{} // closed when Store is set and the node has its role
-	kick   chan struct{} // for events
-	turn   chan struct{} // for the client: there is another master to follow
-	once   sync.Once     // for Close
-	err    error         // the result of Close
+	opened    chan struct{} // closed when Store is set and the node has its role
+	kick      chan struct{} // for events
+	turn      chan struct{} // for the client: there is another master to follow
+	wakeWatch chan struct{}
+	once      sync.Once // for Close
+	err       error     // the result of Close
 }
 
 // lastSeen is the state of the master's log, from the last frame that a slave has received.
@@ -125,7 +133,9 @@ func Open(ctx context.Context, o Options) (*Service, error) {
 		kick:        make(chan struct{}, 1),
 		turn:        make(chan struct{}, 1),
 		pace:        pace{perSecond: o.RateLimit},
-		reported:    map[string]bool{},
+		wakeWatch:   make(chan struct{}, 1),
+		witnesses:   witnesses{wake: make(chan struct{}, 1)},
+		holdOff:     newHoldOff(),
 		compared:    map[string]bool{},
 		docs:        docs{newest: map[string]document{}},
 	}
@@ -146,8 +156,11 @@ func Open(ctx context.Context, o Options) (*Service, error) {
 	s.rec = rec
 	s.epochs.Store(&rec.Epochs)
 
-	s.pair = newPair(s)
-	follower := s.startsAsFollower()
+	s.node = cmp.Or(rec.Node, rand.Text())
+	config := role.Config{Failover: o.Failover, Slave: o.Slave, Symmetric: o.Symmetric, Learner: o.Learner, EpochStep: PromotionStep}
+	s.roles.machine = role.New(config)
+	s.roles.state.Store(new(s.roles.machine.State()))
+	follower := config.Follows(s.past())
 	if rec.Mode != "" {
 		last, err := replication.ParseMode(rec.Mode)
 		if err != nil {
@@ -162,13 +175,13 @@ func Open(ctx context.Context, o Options) (*Service, error) {
 	}
 
 	s.group = run.New(context.Background(), "ha")
+	s.running, s.stopRunning = context.WithCancel(s.group.Context())
 	if err := s.openStore(ctx, follower); err != nil {
 		return nil, errors.Join(err, s.stopListening())
 	}
-	if err := s.begin(follower); err != nil {
+	if err := s.begin(ctx, follower); err != nil {
 		return nil, errors.Join(err, s.stopListening(), s.Store.Close())
 	}
-	s.pair.do(func(*pairMachine) {}) // the machine starts from the role
 	close(s.opened)
 	if _, err := s.CheckFiles(); err != nil {
 		s.o.Logger.Error("epoch file cannot be saved", "err", err)
@@ -177,10 +190,10 @@ func Open(ctx context.Context, o Options) (*Service, error) {
 	s.group.Go("housekeeping", s.housekeeping)
 	s.group.Go("events", s.reportRoles)
 	s.group.Go("client", s.follow)
-	s.group.Go("supervisor", s.pair.supervise)
-	s.group.Go("witnesses", s.pair.poll)
+	s.group.Go("supervisor", s.supervise)
+	s.group.Go("witnesses", s.poll)
 	s.group.Go("announcer", s.announce)
-	if s.started != nil {
+	if s.state().Phase == failover.Starting {
 		s.group.Go("start-up wait", s.limitStartWait)
 	}
 	return s, nil
@@ -259,10 +272,6 @@ func (s *Service) saveLocked(rec record) error {
 	}
 	s.rec = rec
 	s.epochs.Store(&rec.Epochs)
-	if bound := rec.Partner != ""; s.pair.bound.Swap(bound) != bound {
-		s.changed()
-		run.Wake(s.pair.wakePoll)
-	}
 	return nil
 }
 
@@ -376,7 +385,7 @@ func (s *Service) Late(pos int64) error {
 // without a loss once this node is closed.
 func (s *Service) Handover(ctx context.Context) error {
 	willing := func(c *peerConn) bool { return c.pair.lastBeat().Willing }
-	if s.pair.active() && slices.ContainsFunc(s.slaveStreams(), willing) {
+	if s.state().Rules && slices.ContainsFunc(s.slaveStreams(), willing) {
 		return s.Transfer(ctx, "")
 	}
 	s.handsOver.Store(true)
@@ -452,10 +461,10 @@ func (s *Service) roleLocked() replication.Status {
 			st.Quiet = time.Since(s.lastSeen.at)
 		}
 	}
-	if s.pair.active() {
+	if s.state().Rules {
 		st.Mode = replication.SyncFailover
 	}
-	s.pair.describeWait(&st)
+	s.describeWait(&st)
 	return st
 }
 
@@ -494,20 +503,21 @@ func (s *Service) Addr() string {
 // Close sends the slaves a last frame, ends all goroutines and closes the store.
 func (s *Service) Close() error {
 	s.once.Do(func() {
-		s.pair.release()
-		led := s.role.CompareAndSwap(int32(replication.Leader), int32(replication.ReadOnly))
-		// Appends that wait for slaves are released with an unknown outcome.
-		s.transfer.follow()
-		s.submit.Lock() // nothing is appended any more
+		s.part()
+		s.stopRunning()
 		s.mu.Lock()
 		s.why = "the broker is shutting down"
-		s.closed = true
-		conns := slices.Collect(maps.Keys(s.conns))
+		s.closed = true // from now on no step makes this node lead
 		s.mu.Unlock()
-		s.submit.Unlock()
+		// The step of a follower may wait for a connection, so its machine gets no last event.
+		led := s.Role() == replication.Leader
+		if led {
+			_ = s.step(role.End{}) // appends that wait for slaves are released with an unknown outcome
+		}
 
+		conns := s.connections()
 		var heir *peerConn
-		if led && s.handsOver.Load() && !s.pair.bound.Load() {
+		if led && s.handsOver.Load() && s.ownPair().Partner == "" {
 			heir = s.leaveLead(conns)
 		}
 		for _, c := range conns {
@@ -524,6 +534,19 @@ func (s *Service) Close() error {
 		s.err = errors.Join(err, s.Store.Close())
 	})
 	return s.err
+}
+
+func (s *Service) connections() []*peerConn {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Keys(s.conns))
+}
+
+// slaveStreams returns the newest connection of each slave.
+func (s *Service) slaveStreams() []*peerConn {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Values(s.streams))
 }
 
 // changed schedules a call of Events.Role. Any lock may be held.
@@ -545,14 +568,11 @@ func (s *Service) reportRoles(ctx context.Context) error {
 	}
 }
 
-// housekeeping sends signs of life, closes connections that give none, and counts the slaves in sync.
+// housekeeping closes silent connections, and counts the slaves in sync.
 func (s *Service) housekeeping(ctx context.Context) error {
 	for now := range run.Ticks(ctx, s.o.Heartbeat) {
-		s.mu.Lock()
-		conns := slices.Collect(maps.Keys(s.conns))
-		s.mu.Unlock()
-		for _, c := range conns {
-			c.beat()
+		for _, c := range s.connections() {
+			c.checkSilence()
 			s.noteHost(ctx, c)
 		}
 
@@ -579,7 +599,7 @@ func (s *Service) hello(ctx context.Context) (Hello, error) {
 	h.LeaderClient = s.mClient
 	h.Tables = true
 	h.Successor = s.rec.Successor
-	if s.Role() == replication.Follower && s.pair.active() && s.pair.view.Load().Session == nil {
+	if st := s.state(); s.Role() == replication.Follower && st.Rules && st.Session == nil {
 		h.Leader = "" // it waits
 		h.LeaderClient = ""
 	}

@@ -27,6 +27,7 @@ type site struct {
 	members []*member
 	witness atomic.Pointer[witness.Witness]
 	known   atomic.Int32 // members that the witness knows
+	claims  atomic.Int32
 	master  atomic.Value // the client address of the master that it has
 }
 
@@ -37,12 +38,19 @@ type member struct {
 	ip        string
 	host      *memnet.Host
 	disk      *vfstest.Faulty
+	full      atomic.Bool
 	noWitness atomic.Bool
+	deaf      atomic.Bool // its claims arrive, but it gets no response
 }
 
 // newSite starts two nodes. The third is left to the test.
 func newSite(t *testing.T, change func(*Options)) (w *site, a, b *member) {
-	w = &site{t: t, net: memnet.New()}
+	w = newEmptySite(t, change)
+	return w, w.members[0].start(), w.members[1].start()
+}
+
+func newEmptySite(t *testing.T, change func(*Options)) *site {
+	w := &site{t: t, net: memnet.New()}
 	w.witness.Store(witness.New())
 	w.known.Store(2)
 	for i := range 3 {
@@ -57,12 +65,12 @@ func newSite(t *testing.T, change func(*Options)) (w *site, a, b *member) {
 			}
 		}, change))
 		m.wrap = func(fs vfs.FS) vfs.FS {
-			m.disk = vfstest.NewFaulty(fs)
+			m.disk = vfstest.NewFaulty(fillable{fs, &m.full})
 			return m.disk
 		}
 		w.members = append(w.members, m)
 	}
-	return w, w.members[0].start(), w.members[1].start()
+	return w
 }
 
 func withFailover(o *Options) { o.Failover = true }
@@ -103,11 +111,23 @@ func (m *member) Poll(context.Context) []witness.Info {
 	return []witness.Info{info}
 }
 
+func (m *member) Reach(context.Context, string) error {
+	if m.noWitness.Load() || m.deaf.Load() {
+		return net.ErrClosed
+	}
+	return nil
+}
+
 func (m *member) Claim(_ context.Context, _ string, t witness.Ticket, node string) (bool, error) {
 	if m.noWitness.Load() {
 		return false, net.ErrClosed
 	}
-	return m.w.witness.Load().Claim(t, node), nil
+	defer m.w.claims.Add(1)
+	granted := m.w.witness.Load().Claim(t, node)
+	if m.deaf.Load() {
+		return false, net.ErrClosed
+	}
+	return granted, nil
 }
 
 func (m *member) await(phase string) {
@@ -121,12 +141,12 @@ func (w *site) paired() (master, slave *member) {
 	eventually(w.t, func() bool {
 		found := map[string]*member{}
 		for _, m := range w.members {
-			if m.s != nil && m.s.Failover().Witness != "" && m.s.pair.view.Load().Ticket.Run == w.witness.Load().Run() {
+			if m.s != nil && m.s.Failover().Witness != "" && m.s.state().Ticket.Run == w.witness.Load().Run() {
 				found[m.s.Failover().Phase] = m
 			}
 		}
 		master, slave = found["master"], found["slave"]
-		return master != nil && slave != nil && master.s.pair.view.Load().Ticket == slave.s.pair.view.Load().Ticket
+		return master != nil && slave != nil && master.s.state().Ticket == slave.s.state().Ticket
 	}, "paired")
 	return master, slave
 }

@@ -2,10 +2,13 @@ package ha
 
 import (
 	"context"
+	"fmt"
 	"slices"
-	"time"
+	"sync"
 
-	"rmq/replication"
+	"rmq/internal/run"
+	"rmq/replication/ha/internal/failover"
+	"rmq/replication/ha/internal/role"
 )
 
 // The start-up wait. An operator may promote a slave while its master is down, and then start the old master with its
@@ -17,66 +20,81 @@ import (
 // startWaitWhy is the reason that the node gives while it is read-only.
 const startWaitWhy = "it has just started, and waits a moment for its slaves: one of them may have been promoted"
 
-// byeLease is the time for which a master that stopped in order promises not to lead again. It gives the promise to
-// one slave that has its whole log. A promotion of that slave within this time provably loses nothing. Without the
-// promise there is no proof: a restarted master leads again when it cannot reach its slaves. The promise delays only
-// a start within this time.
-const byeLease = 2500 * time.Millisecond
+// holdOff is the state of the start-up wait.
+type holdOff struct {
+	over     chan struct{}
+	end      func()          // closes over, once
+	reported map[string]bool // the slaves that have connected; guarded by Service.mu
+}
 
-// leaveWait bounds the wait of a stopping master for a slave to have everything.
-const leaveWait = 100 * time.Millisecond
+func newHoldOff() holdOff {
+	over := make(chan struct{})
+	return holdOff{over: over, end: sync.OnceFunc(func() { close(over) }), reported: map[string]bool{}}
+}
 
-// leaveLead looks for a slave that has the whole log and promises it the leadership. It returns the connection of that
-// slave, or nil; the caller sends the promise with the last frame. No appends run any more.
-func (s *Service) leaveLead(conns []*peerConn) *peerConn {
-	end := s.Written()
-
-	// A heartbeat draws a fresh ack from each slave. Connections that do not take it are left out.
-	conns = slices.DeleteFunc(slices.Clone(conns), func(c *peerConn) bool {
-		return !c.last(func(*Header) {})
-	})
-
-	hasAll := func(c *peerConn) bool {
-		return c.acked.Load() >= end && c.stamp.Load() != 0
-	}
-	var heir *peerConn
-	for late := time.Now().Add(leaveWait); heir == nil; time.Sleep(time.Millisecond) {
-		if len(conns) == 0 || time.Now().After(late) {
-			return nil
+// begin starts the role of this node: it follows, waits read-only, or leads.
+func (s *Service) begin(ctx context.Context, follower bool) error {
+	s.mu.Lock()
+	start := role.Start{Past: s.past()}
+	if follower {
+		// Only a master keeps epochs that begin after its log's end: its slaves may have their bytes.
+		s.rec.Epochs = s.rec.Epochs.upTo(s.Appended())
+		if s.master == "" {
+			s.master = s.rec.Leader
+			s.mClient = s.rec.Client
 		}
-		if i := slices.IndexFunc(conns, hasAll); i >= 0 {
-			heir = conns[i]
+		if s.rec.Role == roleLeader {
+			s.rec.Role = "" // the promotion was that of another node
 		}
 	}
+	// Publish a copy: the next save overwrites the record while others read the epochs.
+	s.epochs.Store(new(s.rec.Epochs))
+	s.mu.Unlock()
 
-	// The promise is on disk before it is sent: the next start of this node has to keep it.
+	var err error
+	if !follower {
+		if start.Newer, err = s.greetAtStart(ctx); err != nil {
+			return err
+		}
+	}
+	s.explainStart(follower, start.Past.HadSlaves)
+	err = s.step(start)
+	if s.state().Phase != failover.Starting || !start.Past.HadSlaves {
+		s.holdOff.end()
+	}
+	return err
+}
+
+// explainStart logs a role that differs from the configuration, and sets the reason for a wait.
+func (s *Service) explainStart(follower, hadSlaves bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	rec := s.rec
-	rec.Lease = true
-	if err := s.saveLocked(rec); err != nil {
-		s.o.Logger.Warn("the stop cannot be announced to the slave: its promotion will need --accept-loss", "err", err)
-		return nil
+	log := s.o.Logger
+	switch {
+	case s.o.Failover || s.rec.Partner != "":
+	case follower && !s.o.Slave:
+		log.Warn("another broker was promoted while this one was away: this master starts as its slave",
+			"leader", s.rec.Leader, "fix", "set brokerRole=SLAVE and a brokerId above 0, or promote this node")
+	case follower:
+	case s.o.Slave:
+		log.Warn("this slave was promoted: it starts as master", "fix", "set brokerRole to a master's and brokerId=0")
+	case s.mode != s.o.Mode:
+		log.Warn("this master and its slave stay in dual write, though brokerRole is ASYNC_MASTER here",
+			"fix", "set brokerRole=SYNC_MASTER; "+
+				"to end dual write, start this broker with that once, and then with ASYNC_MASTER")
 	}
-	return heir
-}
 
-// stampUnit is the unit of the time stamps in the flags of a frame, see [Service.stamp].
-const stampUnit = 10 * time.Millisecond
-
-// stamp is this node's clock in 15 bits, for the flags of an ack; it is never 0. The last frame of a master returns
-// the newest stamp that it received. That proves to the slave that the master was still running then, however long the
-// frame took.
-func (s *Service) stamp() uint16 {
-	ticks := uint16(s.hops.now() / int64(stampUnit))
-	return ticks<<1 | 1
-}
-
-// stamped returns the latest time at which stamp could have returned n.
-func (s *Service) stamped(n uint16) time.Time {
-	now := time.Now()
-	ticks := (s.stamp()-n)>>1 + 1
-	return now.Add(-stampUnit * time.Duration(ticks))
+	switch {
+	case follower:
+	case s.rec.Lost:
+		s.why = fmt.Sprintf("the machine went down under asynchronous flush, or its disk failed or was restored, "+
+			"so slaves may hold acked messages that this log has lost: waiting to hear of %d of %v; "+
+			"or promote this node and accept the loss",
+			s.rec.mustHear(s.o.InSyncReplicas), s.rec.Replicas)
+		log.Warn("this broker takes no messages yet", "why", s.why)
+	case hadSlaves:
+		s.why = startWaitWhy
+	}
 }
 
 // limitStartWait ends the start-up wait when its time is over.
@@ -87,74 +105,45 @@ func (s *Service) limitStartWait(ctx context.Context) error {
 		wait = max(wait, byeLease)
 	}
 	s.mu.Unlock()
-
-	t := time.NewTimer(wait)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-s.started:
-		return nil
-	case <-ctx.Done():
-		return nil
+	if run.Sleep(ctx, wait, s.holdOff.over) {
+		s.endStartWait()
 	}
-
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.endStartWaitLocked()
 	return nil
 }
 
 // reportAndWait counts peer as reported, and blocks until the start-up wait ends. peer has completed its handshake and
 // has no newer leader.
 func (s *Service) reportAndWait(ctx context.Context, peer side) error {
-	if s.started == nil {
+	if s.state().Phase != failover.Starting {
 		return nil
 	}
-
 	s.mu.Lock()
-	s.reported[peer.ID] = true
-	missing := slices.ContainsFunc(s.rec.Slaves, func(id string) bool {
-		return !s.reported[id]
-	})
-	if !missing {
-		s.endStartWaitLocked()
-	}
+	s.holdOff.reported[peer.ID] = true
+	missing := slices.ContainsFunc(s.rec.Slaves, func(id string) bool { return !s.holdOff.reported[id] })
 	s.mu.Unlock()
+	if !missing {
+		s.endStartWait()
+	}
 	return s.awaitStart(ctx)
 }
 
 // awaitStart blocks until the start-up wait ends, if there is one.
 func (s *Service) awaitStart(ctx context.Context) error {
-	if s.started == nil {
-		return nil
-	}
 	select {
-	case <-s.started:
+	case <-s.holdOff.over:
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-// endStartWaitLocked ends the start-up wait. The node leads from now on, unless it was demoted meanwhile, or its
-// replicas have to report first. The caller holds mu.
-func (s *Service) endStartWaitLocked() {
-	if s.started == nil {
-		return
-	}
-	select {
-	case <-s.started:
-		return
-	default:
-	}
-
-	defer close(s.started) // once it leads, if it does
-	if s.closed || s.Role() != replication.ReadOnly || s.rec.Lost {
-		return
-	}
-	if err := s.leadLocked(takeover{}); err != nil {
-		s.why = "it cannot lead: " + err.Error()
+func (s *Service) endStartWait() {
+	defer s.holdOff.end() // once it leads, if it does
+	if err := s.step(role.Waited{}); err != nil && s.running.Err() == nil {
 		s.o.Logger.Error("this node cannot lead", "err", err, "fix", "correct what the error names and start it again")
+		s.mu.Lock()
+		s.why = "it cannot lead: " + err.Error()
+		s.mu.Unlock()
 		s.changed()
 	}
 }

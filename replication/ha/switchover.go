@@ -10,10 +10,10 @@ import (
 	"rmq/internal/run"
 	"rmq/replication"
 	"rmq/replication/ha/internal/failover"
+	"rmq/replication/ha/internal/role"
 )
 
-// A switch-over holds appends until the successor has the whole log. A paired master then releases it. Any other master
-// saves that it follows its successor, and says so in each hello until that node leads: no message can get lost or be late.
+// A switch-over holds appends until the successor has the whole log, and then releases that node.
 
 const (
 	switchOverWait = 10 * time.Second // for a successor to be ready, and again for it to lead
@@ -42,7 +42,7 @@ func (s *Service) Transfer(ctx context.Context, id string) error {
 	}
 	to := c.pair.peer
 	settled := await(ctx, switchOverWait, func() bool {
-		return s.pair.view.Load().Phase == failover.Slave || s.Role() == replication.Leader
+		return s.state().Phase == failover.Slave || s.Role() == replication.Leader
 	})
 	switch {
 	case s.Role() == replication.Leader:
@@ -74,31 +74,23 @@ func (s *Service) successor(ctx context.Context, id string) (*peerConn, error) {
 			c = other
 		}
 	}
+	if partner, ok := s.state().Session.(*peerConn); ok && id == "" {
+		c = partner
+	}
 	switch {
 	case c == nil:
 		return nil, fmt.Errorf("%s is not connected: start it; mqadmin haStatus lists the slaves", cmp.Or(id, "its slave"))
-	case s.pair.active():
-		var v *pairView
-		paired := await(ctx, switchOverWait, func() bool {
-			v = s.pair.view.Load()
-			return v.Phase == failover.Master
-		})
-		if !paired {
-			return nil, errors.New("it has no partner: set enableControllerMode=true at the slave, and let that catch up")
-		}
-		if c = v.Session; id != "" && id != c.pair.peer.ID {
-			return nil, fmt.Errorf("%s is a spare: choose the partner, %s, or stop that first", id, c.pair.peer.ID)
-		}
 	case c.pair.peer.Pair == nil:
 		return nil, fmt.Errorf("%s runs an older release: upgrade it first, or use mqshutdown and promote", c.pair.peer.ID)
 	}
 
 	to := c.pair.peer
-	if c.pair.lastBeat().Declines {
-		return nil, fmt.Errorf("%s is stopping, or could serve no clients: see mqadmin health", to.ID)
+	await(ctx, holdWait, func() bool { return !c.pair.beats.Load() || c.pair.beat.Load() != nil || c.closed.Load() })
+	if err := s.state().MayHandOver(s.link(c)); err != nil {
+		return nil, fmt.Errorf("%s cannot take over: %w", to.ID, err)
 	}
 	if err := s.reach(ctx, to.Listen); err != nil {
-		return nil, fmt.Errorf("it could not follow %s at %s: %w: check brokerIP1 and haListenPort there", to.ID, to.Listen, err)
+		return nil, fmt.Errorf("it could not follow %s at %s: %w: check brokerIP2 and haListenPort there", to.ID, to.Listen, err)
 	}
 	return c, s.awaitCopy(ctx, c, switchOverWait)
 }
@@ -145,79 +137,85 @@ func (s *Service) switchTo(ctx context.Context, c *peerConn) error {
 		return fmt.Errorf("%s stays the master: %w", s.o.ID, err)
 	}
 
-	to := c.pair.peer
-	return s.pair.step(func(m *pairMachine) error {
-		paired := m.View().Session == c
-		if s.Role() != replication.Leader || !paired && s.pair.active() {
-			return errors.New("the pair has changed meanwhile: repeat the switch-over")
-		}
-		s.o.Logger.Info("switch-over: this master steps down", "successor", to.ID, "end", s.Written())
-		if paired {
-			m.Release()
-			return nil
-		}
-		err := s.stepDown(m, func(rec *record) {
-			rec.Leader = to.Listen
-			rec.Client = to.Client
-			rec.Successor = to.ID
-		})
-		if err == nil {
-			return nil
-		}
-		// No hello has named the successor.
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.transfer.expectSlave()
-		s.takeOfficeLocked(nil, true)
-		m.Overrule(true)
+	if err := s.step(role.HandOver{To: s.link(c)}); err != nil {
 		return fmt.Errorf("%s stays the master: %w", s.o.ID, err)
-	})
-}
-
-// succeed makes this slave lead if former has stepped down in its favour.
-func (s *Service) succeed(ctx context.Context, former side) error {
-	if former.Successor != s.o.ID || !s.isReady() {
-		return nil
 	}
-	return s.pair.step(func(m *pairMachine) error {
-		s.mu.Lock()
-		rec := s.rec
-		s.mu.Unlock()
-		// After any later change of the master this node has heard of a newer epoch.
-		current := rec.Group == former.Group && max(rec.Heard, rec.Epochs.Last()) == former.Epochs.Last()
-		if !current || s.Role() != replication.Follower {
-			return nil
-		}
-		if forkPoint(rec.Epochs, s.Written(), former.Epochs, former.End) < former.End {
-			return fmt.Errorf("%s has stepped down for this node, which has lost the end of the log since: "+
-				"run 'mqadmin promote -b %s --accept-loss'", former.ID, former.Client)
-		}
-		m.Leave(m.View().Session)
-		if err := s.Flush(ctx); err != nil {
-			return err
-		}
+	return nil
+}
 
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.transfer.expectSlave()
-		if err := s.leadLocked(takeover{promoted: true, lossless: true, showsAll: true}); err != nil {
-			return err
+// startYield performs [role.Yield].
+func (s *Service) startYield(c *peerConn) {
+	s.group.TryGo("yield", func(context.Context) error {
+		if s.logged.Due("yield") {
+			s.o.Logger.Warn("the disk of this master is full: it hands the lead to its slave", "slave", c.pair.peer.ID)
 		}
-		m.Overrule(true)
+		if err := s.Transfer(s.running, c.pair.peer.ID); err != nil && s.logged.Due("yield failed") {
+			s.o.Logger.Warn("cannot hand the lead over, trying again", "err", err)
+		}
 		return nil
 	})
 }
 
-// release lets the partner of a node that stops continue without a witness.
-func (p *pair) release() {
-	c := p.view.Load().Session
-	if c == nil || !p.bound.Load() {
+// partWait bounds the time for which a node that closes tries to leave one node alone.
+const partWait = 2 * time.Second
+
+// part lets one node of a pair continue without a witness, and without this one.
+func (s *Service) part() {
+	s.mu.Lock()
+	closed := s.closed
+	s.mu.Unlock()
+	if closed || !s.state().Rules {
 		return
 	}
+	s.Stopping()
+
 	// In the background, because the machine may be waiting for the disk.
-	p.s.group.TryGo("release", func(context.Context) error {
-		p.do((*pairMachine).Release)
+	done := make(chan struct{})
+	s.group.TryGo("part", func(context.Context) error {
+		defer close(done)
+		ctx, cancel := context.WithTimeout(s.running, partWait)
+		defer cancel()
+		for last := false; !s.tryToPart(ctx, last) && !last; {
+			last = !run.Sleep(ctx, 5*time.Millisecond, nil)
+		}
 		return nil
 	})
-	run.Sleep(context.Background(), releaseWait, c.pair.done)
+	run.Sleep(context.Background(), partWait+releaseWait, done)
+}
+
+// tryToPart sends the machine [role.Stop], and reports whether that need not be repeated.
+func (s *Service) tryToPart(ctx context.Context, last bool) bool {
+	st := s.state()
+	stop := role.Stop{Last: last, Expects: s.transfer.expects()}
+	if st.Phase == failover.Waiting && s.ownPair().Partner != "" {
+		stop.Parted = !s.isPartnerAt(ctx)
+	}
+	conns := s.slaveStreams()
+	if c, ok := s.state().Session.(*peerConn); ok {
+		conns = []*peerConn{c}
+	}
+	for _, c := range conns {
+		l := s.link(c)
+		l.CaughtUp = c.acked.Load() >= s.Appended()
+		stop.Links = append(stop.Links, l)
+	}
+	err := s.step(stop)
+	for _, c := range conns {
+		if c.pair.released.Load() {
+			run.Sleep(s.running, releaseWait, c.pair.done)
+		}
+	}
+	// After a hand-over the error is that of its save.
+	return err == nil && s.state().Turn == st.Turn || err != nil && !errors.Is(err, role.ErrNeeded)
+}
+
+// isPartnerAt reports whether the other node of the epoch file responds, and has this one as its partner.
+func (s *Service) isPartnerAt(ctx context.Context) bool {
+	s.mu.Lock()
+	addr := s.rec.Leader
+	s.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, s.o.HoldOff)
+	defer cancel()
+	g, err := s.greet(ctx, addr)
+	return err == nil && g.Pair != nil && g.Pair.Partner == s.node
 }

@@ -117,9 +117,9 @@ func TestSwitchOverDeclined(t *testing.T) {
 	w, _, _ := newSite(t, withFailover)
 	m, s := w.paired()
 	s.s.DeclineLead(true)
-	c := m.s.pair.view.Load().Session
+	c := m.s.state().Session.(*peerConn)
 	eventually(t, func() bool { return c.pair.lastBeat().Declines }, "the master knows")
-	require.ErrorContains(t, m.s.Handover(t.Context()), "is stopping")
+	require.ErrorContains(t, m.s.Handover(t.Context()), "could serve no clients")
 	m.close()
 	s.await("alone")
 }

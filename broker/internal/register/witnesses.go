@@ -36,7 +36,7 @@ type witnessLink struct {
 	unsupported bool // the requests are not repeated, since the name server may log each one
 }
 
-// Witnesses returns a client of the name servers as witnesses. It finds none before Announce.
+// Witnesses returns a client of the name servers as witnesses. Before Announce it has the configured addresses.
 func (svc *Service) Witnesses() witness.Client {
 	return &witnesses{svc: svc, links: map[string]witnessLink{}}
 }
@@ -48,14 +48,12 @@ func (w *witnesses) Poll(ctx context.Context) []witness.Info {
 	maps.DeleteFunc(w.links, func(addr string, _ witnessLink) bool { return !slices.Contains(addrs, addr) })
 	w.mu.Unlock()
 
-	c := w.svc.Conf()
-	h := &witness.PollHeader{Cluster: c.BrokerClusterName, Broker: c.BrokerName}
 	all := make([]witness.Info, len(addrs))
 	var wait sync.WaitGroup
 	for i, addr := range addrs {
 		wait.Go(func() {
 			var info witness.Info
-			resp, err := w.call(ctx, addr, protocol.RequestPollWitness, h)
+			resp, err := w.call(ctx, addr, protocol.RequestPollWitness, w.pollHeader())
 			if err == nil && protocol.DecodeBody(resp.Body, &info) == nil {
 				info.Addr = addr
 				all[i] = info
@@ -64,6 +62,17 @@ func (w *witnesses) Poll(ctx context.Context) []witness.Info {
 	}
 	wait.Wait()
 	return slices.DeleteFunc(all, func(info witness.Info) bool { return info.Run == "" })
+}
+
+func (w *witnesses) pollHeader() *witness.PollHeader {
+	c := w.svc.Conf()
+	return &witness.PollHeader{Cluster: c.BrokerClusterName, Broker: c.BrokerName}
+}
+
+// Reach implements [witness.Client].
+func (w *witnesses) Reach(ctx context.Context, addr string) error {
+	_, err := w.call(ctx, addr, protocol.RequestPollWitness, w.pollHeader())
+	return err
 }
 
 // Claim implements [witness.Client].
@@ -128,5 +137,8 @@ func (w *witnesses) exchange(ctx context.Context, link *witnessLink, req *protoc
 func (r *Registrar) addrs() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if !r.listed {
+		return slices.Sorted(slices.Values(r.Conf().NamesrvAddr))
+	}
 	return slices.Sorted(maps.Keys(r.targets))
 }

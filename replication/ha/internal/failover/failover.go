@@ -1,3 +1,4 @@
+// Package failover has what two nodes with automatic failover send each other. Package role has the rules.
 package failover
 
 import "rmq/internal/witness"
@@ -12,6 +13,10 @@ const (
 	Master  Phase = "master"  // it acknowledges what its partner has confirmed
 	Slave   Phase = "slave"   // it follows, as a partner or a spare
 	Alone   Phase = "alone"   // it needs no other node, as any master without automatic failover
+
+	// Starting is the phase of a master that does not lead yet. To other nodes it is Alone.
+	Starting Phase = "starting"
+	Closed   Phase = "closed"
 )
 
 // Saved is the machine's part of the epoch file.
@@ -35,6 +40,8 @@ type State struct {
 type Hello struct {
 	State
 	Phase Phase `json:"phase"`
+	// Fit decides between equal logs before Preferred. nil: the node runs a release up to 0.6, and ignores it.
+	Fit *bool `json:"fit,omitempty"`
 }
 
 // Kind is the purpose of a message.
@@ -51,22 +58,4 @@ const (
 type Message struct {
 	Kind   Kind           `json:"kind"`
 	Ticket witness.Ticket `json:"ticket,omitzero"`
-}
-
-// Node carries out the decisions. A call has taken effect when it returns, except that a message may be late or lost.
-// C is a connection; its zero value is none.
-type Node[C comparable] interface {
-	State() State
-	// Sync makes the whole log durable.
-	Sync() error
-	// Save replaces the epoch file. With newEpoch it begins an epoch above s.Heard. After an error either file may be there.
-	Save(s Saved, newEpoch bool) error
-	// Lead takes appends. From now on it acknowledges and shows only what is confirmed over partner, if there is one.
-	Lead(partner C)
-	// Resign takes no more appends, and acknowledges none of those that wait.
-	Resign()
-	// Send sends m once the log up to behind has been sent.
-	Send(c C, m Message, behind int64)
-	// Close applies and confirms nothing more from c.
-	Close(c C)
 }

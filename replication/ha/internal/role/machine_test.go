@@ -1,4 +1,4 @@
-package failover
+package role
 
 import (
 	"fmt"
@@ -9,75 +9,98 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
-	"rmq/internal/witness"
+	"rmq/replication/ha/internal/failover"
 )
 
-// steps are the verbs of a script. One that is not possible does nothing.
-var steps = map[string]func(n, peer *node){
-	"dials":     (*node).dial,
-	"reads":     func(n, peer *node) { n.to(peer, 0).read() },
-	"reads-old": func(n, peer *node) { n.to(peer, 1).read() },
-	"sends":     func(n, peer *node) { n.to(peer, 0).sendRecord() },
+// steps are the verbs of a script. A step that is not possible does nothing.
+var steps = map[string]func(w *world, i, peer int){
+	"dials":     (*world).dial,
+	"reads":     onConn(0, (*world).read),
+	"reads-old": onConn(1, (*world).read),
+	"sends":     onConn(0, func(w *world, c int) { w.sendRecord(c) }),
 	"talks":     talk,
-	"joins": func(n, peer *node) {
-		n.dial(peer)
-		talk(n, peer)
+	"joins": func(w *world, i, peer int) {
+		w.dial(i, peer)
+		talk(w, i, peer)
 	},
-	"leaves": func(n, _ *node) { n.m.Leave(n.m.v.Session) },
-	"appends": func(n, _ *node) {
-		if n.leads {
-			n.log = append(n.log[:len(n.log):len(n.log)], record{n.w.next(), n.saved.Heard})
+	"leaves":  func(w *world, i, _ int) { _ = w.do(i, leave{}) },
+	"appends": func(w *world, i, _ int) { w.append(i) },
+	"pairs": onConn(0, func(w *world, c int) {
+		if e := &w.ends[c]; e.streams && !e.closed && w.nodes[e.node].m.s.Phase == failover.Alone {
+			w.tick(e.node, Tick{Links: []Link{eager(w.link(c))}})
+		}
+	}),
+	"renews": func(w *world, i, _ int) {
+		if c, ok := w.nodes[i].m.s.Session.(int); ok && w.nodes[i].leads {
+			w.tick(i, Tick{Links: []Link{eager(w.link(c))}})
 		}
 	},
-	"pairs": func(n, peer *node) {
-		if c := n.to(peer, 0); c.streams && !c.closed {
-			_ = n.m.Pair(Candidate[*conn]{c, c.peer, c.confirmed}, n.w.ticket())
+	"releases": func(w *world, i, _ int) {
+		for _, l := range w.links(i) {
+			if w.nodes[i].m.s.Phase == failover.Slave {
+				_ = w.do(i, CannotStore{l.Conn})
+			}
+			_ = w.do(i, HandOver{l})
 		}
 	},
-	"renews":   func(n, _ *node) { n.m.Renew(n.w.ticket()) },
-	"releases": func(n, _ *node) { n.m.Release() },
-	"claims":   func(n, _ *node) { n.claim() },
-	"learns": func(n, _ *node) {
-		for _, f := range n.responses {
-			f()
-		}
-		n.responses = nil
+	"claims":           func(w *world, i, _ int) { w.claim(i, w.nodes[i].m.s.Ticket) },
+	"learns":           func(w *world, i, _ int) { w.learn(i) },
+	"restarts-witness": func(w *world, _, _ int) { w.restartWitness() },
+	"restarts":         func(w *world, i, _ int) { w.restart(i, w.nodes[i].disk) },
+	"loses-power":      func(w *world, i, _ int) { w.restart(i, w.nodes[i].truncated(w.nodes[i].synced)) },
+	"loses-disk": func(w *world, i, _ int) {
+		w.damaged = true
+		w.restart(i, disk{id: w.nodes[i].id + "'", file: file{past: Past{New: true}}})
 	},
-	"restarts-witness": func(n, _ *node) { n.w.witness = witness.New() },
-	"restarts":         func(n, _ *node) { n.restart(n.disk) },
-	"loses-power": func(n, _ *node) {
-		d := n.disk
-		d.truncate(d.synced)
-		n.restart(d)
-	},
-	"loses-disk": func(n, _ *node) {
-		n.w.damaged = true
-		n.restart(disk{id: fmt.Sprint(n.name, n.w.next())})
-	},
-	"fails-before-save": func(n, _ *node) { n.nextSave = func(Saved) {} },
-	"fails-after-save":  func(n, _ *node) { n.nextSave = func(s Saved) { n.file = s } },
-	"is-backed-up":      func(n, _ *node) { n.backup = n.disk },
-	"is-restored": func(n, _ *node) {
-		n.w.damaged = true
-		n.restart(n.backup)
+	"fails-before-save": func(w *world, i, _ int) { w.nodes[i].failing = 1 },
+	"fails-after-save":  func(w *world, i, _ int) { w.nodes[i].failing = 2 },
+	"is-backed-up":      func(w *world, i, _ int) { w.nodes[i].backup = new(w.nodes[i].disk) },
+	"is-restored": func(w *world, i, _ int) {
+		w.damaged = true
+		w.restart(i, *w.nodes[i].backup)
 	},
 }
 
-// talk delivers what two nodes have for each other.
-func talk(n, peer *node) {
-	for range 6 {
-		for _, c := range []*conn{n.to(peer, 0), peer.to(n, 0)} {
-			c.sendRecord()
-			c.read()
+func onConn(age int, f func(w *world, c int)) func(w *world, i, peer int) {
+	return func(w *world, i, peer int) {
+		if c := w.to(i, peer, age); c >= 0 {
+			f(w, c)
 		}
 	}
 }
 
-// play runs steps such as "A dials B; B reads A", and returns the promises that they break.
+// eager makes a slave look ready for a ticket, whatever its true state.
+func eager(l Link) Link {
+	l.Willing = true
+	l.Polled = true
+	l.KeepsUp = true
+	l.Better = true
+	return l
+}
+
+// talk delivers what two nodes have for each other.
+func talk(w *world, i, peer int) {
+	for range 6 {
+		for _, c := range []int{w.to(i, peer, 0), w.to(peer, i, 0)} {
+			if c >= 0 {
+				w.sendRecord(c)
+				w.read(c)
+			}
+		}
+	}
+}
+
+const names = "ABC"
+
+func scripted(weak weakening) *world {
+	return newWorld(weak, Config{Failover: true, EpochStep: 1}, len(names))
+}
+
+// play runs steps such as "A dials B; B reads A", and returns the guarantees that they break.
 func (w *world) play(script string) string {
 	for step := range strings.SplitSeq(script, ";") {
 		words := append(strings.Fields(step), "")
-		steps[words[1]](w.nodes[words[0]], w.nodes[words[2]])
+		steps[words[1]](w, strings.Index(names, words[0]), strings.Index(names, words[2]))
 		w.check()
 	}
 	return w.broken
@@ -129,8 +152,8 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		"11 empty master":      {with(emptyLeads), twoMasters, paired + bWins + "; A loses-disk"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			require.Empty(t, newWorld(weakening{noEpochs: tc.noEpochs}).play(tc.script))
-			require.Contains(t, newWorld(tc.weakening).play(tc.script), tc.broken)
+			require.Empty(t, scripted(weakening{noEpochs: tc.noEpochs}).play(tc.script))
+			require.Contains(t, scripted(tc.weakening).play(tc.script), tc.broken)
 		})
 	}
 }
@@ -143,23 +166,23 @@ func TestRandomScripts(t *testing.T) {
 	changes := 0
 	rounds := labtest.Sample(t, 750, 3000)
 	for round := range rounds {
-		w := newWorld(weakening{})
+		w := scripted(weakening{})
 		script := []string{"B joins A", "A pairs B", "A talks B"}[:round%4]
 		for _, step := range script {
 			w.play(step)
 		}
 		for range 150 { // most rounds leave out the last verbs, after which a pair may wait for good
 			who := rng.Perm(2 + rng.IntN(2)*(round/4%2))
-			step := fmt.Sprintf("%s %s %s", names[who[0]], verbs[rng.IntN(len(verbs)-round%5)], names[who[1]])
+			step := fmt.Sprintf("%c %s %c", names[who[0]], verbs[rng.IntN(len(verbs)-round%5)], names[who[1]])
 			if rng.IntN(12) == 0 { // chance alone seldom makes a pair
-				step = strings.NewReplacer("A", names[who[0]], "B", names[who[1]]).Replace("B leaves;" + paired + "A renews")
+				step = strings.NewReplacer("A", names[who[0]:][:1], "B", names[who[1]:][:1]).Replace("B leaves;" + paired + "A renews")
 			}
 			script = append(script, step)
 			if broken := w.play(step); broken != "" {
 				t.Fatalf("%s: %s", broken, strings.Join(shrink(script), "; "))
 			}
 		}
-		if w.nodes["B"].leads {
+		if w.nodes[1].leads {
 			changes++
 		}
 	}
@@ -170,7 +193,7 @@ func TestRandomScripts(t *testing.T) {
 func shrink(script []string) []string {
 	for i := len(script) - 1; i >= 0; i-- {
 		shorter := append(script[:i:i], script[i+1:]...)
-		if newWorld(weakening{}).play(strings.Join(shorter, ";")) != "" {
+		if scripted(weakening{}).play(strings.Join(shorter, ";")) != "" {
 			return shrink(shorter)
 		}
 	}

@@ -1,4 +1,4 @@
-package failover
+package role
 
 // flaw weakens one rule. Only tests set one, to show that the rule is needed and that they would notice its loss.
 type flaw int

@@ -214,7 +214,8 @@ func assemble(o Options) *Broker {
 // conditions returns the faults of all features.
 func (b *Broker) conditions() (all []health.Condition) {
 	if b.node.Draining.Load() {
-		all = append(all, health.NotServing.New(node.DrainingText))
+		// A raft leader of 0.6 looks for these words.
+		all = append(all, health.NotServing.New("the broker is stopping, and waits for its clients to move"))
 	}
 	for _, f := range b.features {
 		all = append(all, f.Conditions()...)

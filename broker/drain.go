@@ -2,11 +2,13 @@ package broker
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"rmq/broker/internal/node"
 	"rmq/internal/run"
+	"rmq/replication"
 )
 
 const (
@@ -41,6 +43,7 @@ func (b *Broker) Drain(ctx context.Context) {
 	defer cancel()
 	b.noteRouted(began)
 	n.Draining.Store(true)
+	n.BeginStop()
 	b.reconfig.Admit() // it declines the lead
 
 	// These two have their own limits, and Shutdown does not repeat them.
@@ -59,10 +62,27 @@ func (b *Broker) Drain(ctx context.Context) {
 		n.Log.Info("drain ended", "why", why, "took", time.Since(began))
 	}
 
+	b.handBack(ctx)
+
 	// Consumers that have not moved in time have committed their offsets here.
 	last, end := context.WithTimeout(context.WithoutCancel(ctx), leaderGrace)
 	defer end()
 	b.clients.ReturnLastOffsets(last)
+}
+
+// handBack waits for a successor if this node of a pair has taken over during its drain. It is alone then, so no other node
+// could lead after its stop.
+func (b *Broker) handBack(ctx context.Context) {
+	if !b.node.InPair() || !b.node.Mode().FailsOver() || !b.logLeads() {
+		return
+	}
+	b.node.Log.Info("draining: this node has taken over, and waits for another to hand the lead to")
+	for b.logLeads() && b.node.Poison.Load() == nil && run.Sleep(ctx, drainPoll, nil) {
+		if slices.ContainsFunc(b.node.Store.Status().Peers, func(p replication.Peer) bool { return p.InSync }) {
+			b.handover(context.WithoutCancel(ctx))
+			return
+		}
+	}
 }
 
 // awaitClients blocks while waiting helps clients, and returns why it no longer does.

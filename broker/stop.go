@@ -30,6 +30,7 @@ func (b *Broker) shutdown(ctx context.Context) error {
 	}
 
 	// A node that leads after a drain has no successor to wait for.
+	b.node.BeginStop()
 	if !b.node.Draining.Load() {
 		b.handover(ctx)
 	}

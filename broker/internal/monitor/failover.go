@@ -16,9 +16,11 @@ var (
 		"1 while this node has a partner and a witness, so that it can continue alone.")
 )
 
-// failoverConditions returns what a master with automatic failover lacks to survive the next fault.
+// failoverConditions returns what a node with automatic failover lacks to survive the next fault.
 func failoverConditions(role replication.Role, st witness.State, c *conf.Config) (all []health.Condition) {
 	switch {
+	case st.Unready != "":
+		all = append(all, health.CannotTakeOver.New("this slave could not take over: %s", st.Unready))
 	case role != replication.Leader:
 	case st.Phase == witness.Alone && (c.HAStrict || c.MinInSync > 1):
 		all = append(all, health.NoSlaveInSync.New("this master has no partner, and haStrict or minInSyncReplicas requires two copies"))

@@ -64,6 +64,7 @@ type abilities struct {
 	}
 	Pair interface {
 		SetFailover(on bool)
+		Stopping()
 		Failover() witness.State
 	}
 }

@@ -56,5 +56,9 @@ func (n *Node) Forwards() bool {
 	return n.Conf().WriteForwarding && n.LeadMoves()
 }
 
-// DrainingText is the health condition of a node that drains. Its leader looks for these words.
-const DrainingText = "the broker is stopping, and waits for its clients to move"
+// BeginStop makes this node unfit to lead.
+func (n *Node) BeginStop() {
+	if n.Can.Pair != nil {
+		n.Can.Pair.Stopping()
+	}
+}

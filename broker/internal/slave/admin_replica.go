@@ -1,16 +1,17 @@
 package slave
 
 import (
-	"bytes"
 	"context"
+	"encoding/json"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
 	"rmq/broker/internal/clients"
-	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
+	"rmq/internal/health"
 	"rmq/internal/witness"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -124,7 +125,9 @@ func (svc *Service) drains(ctx context.Context, id string) bool {
 		name, _, _ := strings.Cut(p.ID, "#") // the rest is its incarnation
 		if (p.ID == id || name == id) && p.Client != "" {
 			resp, err := svc.Peers.Call(ctx, p.Client, protocol.NewRequest(protocol.RequestGetHealth))
-			return err == nil && bytes.Contains(resp.Body, []byte(node.DrainingText))
+			var report health.Report
+			return err == nil && json.Unmarshal(resp.Body, &report) == nil &&
+				slices.ContainsFunc(report.Conditions, func(c health.Condition) bool { return c.Kind == health.NotServing })
 		}
 	}
 	return false

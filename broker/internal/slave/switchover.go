@@ -86,6 +86,8 @@ func (svc *Service) couldLead(ctx context.Context, addr string) error {
 		switch {
 		case c.Kind == health.Unregistered && known == 0:
 			// The name servers are down, and this node is no better off.
+		case c.Kind == health.CannotTakeOver:
+			// The log has the reasons too, and hands over to a slave that is not its partner yet.
 		case c.Unready, c.Kind == health.BucketAbsent && svc.Tier != nil:
 			return errors.New(c.String())
 		}

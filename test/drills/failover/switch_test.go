@@ -4,12 +4,15 @@ package failover
 
 import (
 	"fmt"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
+	"rmq/remoting/protocol"
 	"rmq/replication/modes"
 )
 
@@ -66,5 +69,63 @@ func TestOnOffDowngrade(t *testing.T) {
 		p.roll(cluster.Programs{Dir: "../../../bin/released/889325c"})
 		p.roll(programs)
 	}
+	require.NoError(t, p.violations().Err())
+}
+
+// Proves that a node of this build and one of the last release switch over, fail over and replace a stopped master, each in
+// both directions.
+func TestMixedPair(t *testing.T) {
+	t.Parallel()
+	p := start(t, cluster.Spec{Flush: "sync", Repl: modes.SyncFailover, SegmentBytes: 1 << 20})
+	p.startLoad()
+	older := p.other(p.master())
+	require.NoError(t, older.Stop(patience))
+	older.Use(cluster.Programs{Dir: "../../../bin/released/1d9181f"})
+	require.NoError(t, older.Launch(t.Context()))
+
+	switchOver := func(master *cluster.Node) (heal func()) {
+		out, err := programs.Admin(t.Context(), "electMaster", "-n", p.NameServer, "-b", p.other(master).Addr)
+		require.NoError(t, err, out)
+		return func() {}
+	}
+	stop := func(master *cluster.Node) (heal func()) {
+		require.NoError(t, master.Stop(patience))
+		return func() { require.NoError(t, master.Launch(t.Context())) }
+	}
+	for _, change := range []func(*cluster.Node) func(){switchOver, switchOver, p.kill, p.kill, stop, stop} {
+		p.awaitInSync()
+		master := p.master()
+		heal := change(master)
+		p.awaitAcks(p.other(master).Addr)
+		heal()
+	}
+	require.NoError(t, p.violations().Err())
+}
+
+// Proves that a slave which takes over during its drain stays until it has handed the lead back.
+func TestDrainingSlaveHandsBack(t *testing.T) {
+	t.Parallel()
+	p := start(t, cluster.Spec{Flush: "sync", Repl: modes.SyncFailover, SegmentBytes: 1 << 20})
+	p.startLoad()
+	master := p.master()
+	slave := p.other(master)
+
+	// Only one of Apache's clients makes a node drain.
+	pull := protocol.NewRequest(protocol.RequestPullMessage)
+	pull.Language = protocol.Java
+	_, err := p.call(t.Context(), slave, pull)
+	require.NoError(t, err)
+	stopped := make(chan error, 1)
+	go func() { stopped <- slave.Stop(patience) }()
+	labtest.Eventually(t, patience, "the slave drains", func() bool {
+		time.Sleep(10 * time.Millisecond) // it reads all again
+		return strings.Contains(slave.Output(), "draining")
+	})
+
+	heal := p.kill(master)
+	p.awaitAcks(slave.Addr)
+	heal()
+	require.NoError(t, <-stopped)
+	p.awaitAcks(master.Addr)
 	require.NoError(t, p.violations().Err())
 }

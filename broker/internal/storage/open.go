@@ -307,7 +307,7 @@ func pairOptions(c *conf.Config, o engine.Options) ha.Options {
 		ID:                replicaID(c),
 		Cluster:           c.BrokerClusterName + "/" + c.BrokerName,
 		Listen:            net.JoinHostPort(c.BindAddress, strconv.Itoa(c.HAListenPort)),
-		Advertise:         net.JoinHostPort(c.BrokerIP1, strconv.Itoa(c.HAListenPort)),
+		Advertise:         c.Address(c.BrokerIP2, c.HAListenPort),
 		Client:            c.ClientAddr(),
 		Master:            c.HAMasterAddress,
 		InSyncReplicas:    c.InSyncReplicas,

@@ -93,8 +93,10 @@ func (s *Service) greetAtStart(ctx context.Context) (*role.Master, error) {
 		case !emptied && g.Group != me.Group, g.empty() && !g.leads():
 			// Another log: the registration reports it if that has a master too.
 		case got.Demote, g.leads() && g.Epochs.Last() == me.Epochs.Last():
-			s.epochs.Store(new(s.rec.Epochs.upTo(me.End)))
-			s.rec.Epochs = *s.epochs.Load()
+			// The store was opened for a master.
+			s.rec.Epochs = s.rec.Epochs.upTo(me.End)
+			s.epochs.Store(new(s.rec.Epochs))
+			s.SetConfirm(s.Visible())
 			return g.master(), nil
 		case got.Ahead && !s.rec.Lost && (s.mode == replication.Sync || s.o.Failover):
 			rec := s.rec

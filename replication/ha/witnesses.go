@@ -236,6 +236,9 @@ func (s *Service) startClaim(t witness.Ticket) {
 }
 
 func (s *Service) claim(ctx context.Context, t witness.Ticket) (granted bool, err error) {
+	if s.o.Witnesses == nil {
+		return false, errors.New("this node has no witnesses")
+	}
 	// A node with a dead disk or a corrupt log must not win.
 	if err = s.Flush(ctx); err == nil && s.Role() != replication.Leader {
 		_, err = s.WholeEnd(ctx)

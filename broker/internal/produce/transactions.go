@@ -103,7 +103,9 @@ func (svc *Service) endTransaction(c *remoting.Conn, req *protocol.Command) *pro
 		if resp, done := svc.endAtLeader(c, req, &h); done {
 			return resp
 		}
-		patient := (svc.Leads() || svc.Forwards()) && time.Since(began) < rpc.LeaderWait
+		// A former leader may pass it on before this node has taken up its role.
+		moves := svc.Leads() || svc.Forwards() || req.GetString(rpc.ExtRelayed) != ""
+		patient := moves && time.Since(began) < rpc.LeaderWait
 		if !patient || !run.Sleep(svc.Tasks.Context(), leaderPoll, nil) {
 			return endAnswer(transaction.ErrNotMaster).Answer(req)
 		}

@@ -26,8 +26,8 @@ func (p *popCall) relay() bool {
 	// The leader takes a relayed request as a node's, and would not check the rights to the messages in such a topic.
 	unchecked := names.IsOfGroup(p.h.Topic) && svc.meta.Caller(p.conn, p.req).Limited()
 	own := p.h.OrderOfGroup || p.req.Language == protocol.Go && p.req.Version == protocol.Version
-	moved := !own && (svc.InOldRoutes() || svc.Leads()) || p.req.GetString(rpc.ExtRelayed) != ""
-	if !svc.Forwards() || !moved || unchecked {
+	moved := !own && svc.Forwards() && (svc.InOldRoutes() || svc.Leads())
+	if !moved && p.req.GetString(rpc.ExtRelayed) == "" || unchecked {
 		return false
 	}
 	if svc.relayedPops.Add(1) > maxRelayedPops || !svc.Tasks.TryGo("relay pop", p.askLeader) {

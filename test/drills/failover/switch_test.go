@@ -3,13 +3,13 @@
 package failover
 
 import (
+	"bytes"
 	"fmt"
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/health"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
 	"rmq/remoting/protocol"
@@ -110,16 +110,16 @@ func TestDrainingSlaveHandsBack(t *testing.T) {
 	master := p.master()
 	slave := p.other(master)
 
-	// Only one of Apache's clients makes a node drain.
+	// Only one of Apache's clients makes a node drain, even with a bad request.
 	pull := protocol.NewRequest(protocol.RequestPullMessage)
 	pull.Language = protocol.Java
 	_, err := p.call(t.Context(), slave, pull)
-	require.NoError(t, err)
+	require.ErrorContains(t, err, "consumerGroup")
 	stopped := make(chan error, 1)
 	go func() { stopped <- slave.Stop(patience) }()
 	labtest.Eventually(t, patience, "the slave drains", func() bool {
-		time.Sleep(10 * time.Millisecond) // it reads all again
-		return strings.Contains(slave.Output(), "draining")
+		resp, err := p.call(t.Context(), slave, protocol.NewRequest(protocol.RequestGetHealth))
+		return err == nil && bytes.Contains(resp.Body, []byte(health.CannotTakeOver))
 	})
 
 	heal := p.kill(master)

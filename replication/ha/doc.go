@@ -18,9 +18,11 @@
 //	service options                    the API; start and stop
 //	roles saves                        steps of internal/role, which decides the role; what they save
 //	startwait greeting                 a master that has just started; its look at the other nodes
-//	switchover promote lease           a planned change of the master, and a stop; promotion, and what it may lose
+//	switchover stop                    a planned change of the master; leaving one node alone at a stop
+//	promote lease                      promotion, and what it may lose; the proof that it loses nothing
 //	watch witnesses waiting            automatic failover: timeouts; polls and claims; its state for operators
-//	pairstream addresses               heartbeats, and the frames of automatic failover; where other nodes are
+//	pairstream contest                 heartbeats, and the frames of automatic failover; its part of a handshake
+//	addresses                          where other nodes are
 //	epochs epochfile                   who led from which position on, and the file that records it
 //	grouptransfer hops                 what each slave has, and so what may be acknowledged; times
 //	haconnection haclient peerconn     the master's side of a connection; the slave's; what they share

@@ -274,7 +274,8 @@ func (f *forwarder) Patient(now time.Time) bool {
 	if f.Since.IsZero() {
 		f.Since = now
 	}
-	return !f.closed && !(f.deposed && leaderless) && now.Sub(f.Since) < rpc.LeaderWait
+	cutOff := f.deposed && leaderless
+	return !f.closed && !cutOff && now.Sub(f.Since) < rpc.LeaderWait
 }
 
 // found resets the deadline of patient, because there is a leader.

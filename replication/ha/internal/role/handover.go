@@ -23,7 +23,7 @@ func (s *State) MayHandOver(l Link) error {
 		return ErrChanged
 	case s.Phase == failover.Master && l.Conn != s.Session:
 		return ErrSpare
-	case s.Phase == failover.Alone && s.Rules && !(l.Beats && l.Willing && l.Confirmed):
+	case s.Phase == failover.Alone && s.Rules && (!l.Beats || !l.Willing || !l.Confirmed):
 		return ErrUnpaired
 	case l.Fitness != 0:
 		return errors.New(l.Fitness.String())

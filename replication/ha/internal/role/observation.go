@@ -58,3 +58,6 @@ type Link struct {
 type Event interface {
 	apply(m *Machine) error
 }
+
+// The tests of this package do not send these.
+var _ = []Event{End{}, Waited{}, Restored{}, Founded{}}

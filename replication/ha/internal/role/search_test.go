@@ -219,7 +219,8 @@ func (w *situation) recovered() bool {
 			leaders++
 		}
 		// Without automatic failover, only an operator moves the lead. A node that drains hands it over when it stops.
-		if w.works(i) && (isFit || !n.closing && !(n.full && w.nodes[0].config.Failover && w.nodes[1].config.Failover)) {
+		givesWay := n.full && w.nodes[0].config.Failover && w.nodes[1].config.Failover
+		if w.works(i) && !n.closing && !givesWay {
 			fitLeaders++
 		}
 	}

@@ -89,11 +89,12 @@ func (s *Service) observe() role.Observation {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	o := role.Observation{
-		Disk:    s.diskLocked(),
-		Epoch:   s.rec.Epochs.Last(),
-		Lost:    s.rec.Lost,
-		Loading: !s.isReady(),
-		Fitness: s.fitness(),
+		Disk:     s.diskLocked(),
+		Epoch:    s.rec.Epochs.Last(),
+		Lost:     s.rec.Lost,
+		Doubtful: s.doubtful,
+		Loading:  !s.isReady(),
+		Fitness:  s.fitness(),
 	}
 	o.Overdue, o.Silent = s.roles.watch.verdicts(s.state())
 	return o

@@ -66,6 +66,7 @@ type Service struct {
 
 	mu          sync.Mutex // guards what follows; also held while the epoch file is saved
 	rec         record
+	doubtful    bool // the disk may have a newer record, whose save has failed
 	mode        replication.Mode
 	master      string               // where to follow
 	mClient     string               // where clients reach the master
@@ -268,8 +269,11 @@ func (s *Service) saveLocked(rec record) error {
 
 	rec.Seq = s.rec.Seq + 1
 	if err := saveRecord(s.o.Engine.FS, s.o.Engine.Dir, rec); err != nil {
+		found, readErr := loadRecord(s.o.Engine.FS, s.o.Engine.Dir)
+		s.doubtful = s.doubtful || readErr != nil || found.Seq != s.rec.Seq
 		return err
 	}
+	s.doubtful = false
 	s.rec = rec
 	s.epochs.Store(&rec.Epochs)
 	return nil

@@ -23,6 +23,7 @@ const (
 	giverKeepsTicket
 	giverListens
 	releaseOvertakes
+	doubtIgnored
 	configLeads
 	emptyLeads
 )

@@ -117,8 +117,9 @@ func (e Follow) apply(m *Machine) error {
 		switch {
 		case err == nil:
 			m.enter(failover.Slave, e.Conn)
-		case elected:
-			m.release(e.Conn, 0) // this node cannot confirm, and its partner would wait for that
+		// This node cannot confirm, and its partner would wait for that. But a file in doubt may have "alone".
+		case elected && (!m.o.Doubtful || m.flaw == doubtIgnored):
+			m.release(e.Conn, 0)
 		}
 	}, Adopt{saved})
 	return nil

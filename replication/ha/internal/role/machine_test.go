@@ -148,8 +148,10 @@ func TestEachRuleIsNeeded(t *testing.T) {
 		"10 ticket is kept":    {with(giverKeepsTicket), twoMasters, paired + "B releases; A reads B;" + bWins},
 		"10 still reading":     {with(giverListens), twoMasters, paired + "A releases; B releases; A talks B"},
 		"10 release overtakes": {with(releaseOvertakes), loss, "B joins A; A appends; A pairs B; A releases; B reads A"},
-		"11 configuration":     {with(configLeads), twoMasters, paired + bWins + "; A restarts"},
-		"11 empty master":      {with(emptyLeads), twoMasters, paired + bWins + "; A loses-disk"},
+		"10 release in doubt": {with(doubtIgnored), twoMasters,
+			paired + "B fails-after-save; A releases; B reads A; B dials A; B fails-before-save; B talks A; B restarts"},
+		"11 configuration": {with(configLeads), twoMasters, paired + bWins + "; A restarts"},
+		"11 empty master":  {with(emptyLeads), twoMasters, paired + bWins + "; A loses-disk"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			require.Empty(t, scripted(weakening{noEpochs: tc.noEpochs}).play(tc.script))

@@ -21,11 +21,13 @@ type Conn any
 
 // Observation is the condition of a node at one step.
 type Observation struct {
-	Disk    failover.State // the machine sets Alone
-	Epoch   int64          // the newest in the history of the log
-	Lost    bool           // slaves may have acknowledged messages that the log has lost
-	Loading bool           // the log must not change yet
-	Fitness Fitness
+	Disk  failover.State // the machine sets Alone
+	Epoch int64          // the newest in the history of the log
+	Lost  bool           // slaves may have acknowledged messages that the log has lost
+	// Doubtful is set if a save that has failed may have reached the disk, where a restart would find it.
+	Doubtful bool
+	Loading  bool // the log must not change yet
+	Fitness  Fitness
 
 	Overdue bool // the partner has made no progress for this node's timeout
 	Silent  bool // the session has ended, or was silent for a timeout

@@ -167,7 +167,10 @@ var ownMoves = map[string]move{
 	},
 	"greets": func(w *situation, i int) bool {
 		other := &w.nodes[1-i]
-		return other.leads && w.do(i, Superseded{Master{Epoch: other.saved.Heard}}) == nil
+		if other.leads {
+			_ = w.do(i, Superseded{Master{Epoch: other.saved.Heard}})
+		}
+		return other.leads
 	},
 	"closes": func(w *situation, i int) bool {
 		n, other := &w.nodes[i], &w.nodes[1-i]

@@ -251,7 +251,7 @@ func (d disk) truncated(end int) disk {
 
 func (w *world) observe(i int) Observation {
 	n := &w.nodes[i]
-	o := Observation{Epoch: n.saved.Heard, Fitness: n.fitness}
+	o := Observation{Epoch: n.saved.Heard, Doubtful: n.file != n.saved, Fitness: n.fitness}
 	o.Disk = failover.State{Saved: n.saved.Saved, Node: n.id, End: int64(len(n.log)), Preferred: i == 0}
 	if len(n.log) > 0 && !w.noEpochs {
 		o.Disk.LastEpoch = n.log[len(n.log)-1].epoch

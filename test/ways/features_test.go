@@ -138,8 +138,6 @@ func priority(c *cell) {
 
 // lite: a consumer gets its own lite topic and no other.
 func lite(c *cell) {
-	c.evicting.Lock()
-	defer c.evicting.Unlock()
 	c.lite = "mine"
 	c.create(protocol.TypeLite)
 	receive := c.consumer()

@@ -70,8 +70,7 @@ type cluster struct {
 	holders []*named // the brokers that get topics
 	grpc    string   // the endpoint of gRPC clients
 
-	padded   sync.Once    // creates the topic of evict
-	evicting sync.RWMutex // evict shares it; the writer keeps its messages on the disk
+	padded sync.Once // creates the topic of evict
 }
 
 // named is a broker with all its nodes.

@@ -100,8 +100,8 @@ func (s setting) run(t *testing.T) {
 	// their TLS handshakes would outlast the time limits between brokers.
 	var cells sync.WaitGroup
 	running := make(chan struct{}, 12)
-	for way := range ways {
-		for name, feature := range features {
+	start := func(name string) {
+		for way := range ways {
 			if why := empty[[2]string{name, way}]; why != "" {
 				t.Logf("%s, %s: not run: %s", way, name, why)
 				continue
@@ -109,8 +109,19 @@ func (s setting) run(t *testing.T) {
 			running <- struct{}{}
 			cells.Go(func() {
 				defer func() { <-running }()
-				t.Run(way+"/"+name, func(t *testing.T) { feature(c.cell(t, way, name)) })
+				t.Run(way+"/"+name, func(t *testing.T) { features[name](c.cell(t, way, name)) })
 			})
+		}
+	}
+
+	// Lite topics have only the disk, from which the messages of other cells would push theirs.
+	start("lite")
+	if s.bucket {
+		cells.Wait()
+	}
+	for name := range features {
+		if name != "lite" {
+			start(name)
 		}
 	}
 	cells.Wait()
@@ -211,8 +222,6 @@ func (c *cell) evict() {
 	padding := *c
 	padding.wish = wish{topic: "padding", group: "padding"}
 	c.padded.Do(func() { padding.create("") })
-	c.evicting.RLock()
-	defer c.evicting.RUnlock()
 	position := func(key string) int64 {
 		info, err := c.admin.RuntimeInfo(c.ctx, c.holders[0].leader)
 		require.NoError(c.t, err)

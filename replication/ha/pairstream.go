@@ -134,15 +134,18 @@ func (s *Service) startHeartbeat(c *peerConn) {
 // heartbeat sends the position of an idle master, which draws an ack. With automatic failover it also sends the sender's
 // state, and a message that is due.
 func (c *peerConn) heartbeat() error {
-	if err := c.sendPosition(); err != nil || !c.pair.beats.Load() {
-		return err
+	if !c.pair.beats.Load() {
+		return c.sendPosition()
 	}
 	f := pairFrame{Beat: c.s.beatFor(c)}
 	if out := c.pair.outbox.Load(); out != nil && c.sent.Load() >= out.behind {
 		c.pair.outbox.CompareAndSwap(out, nil)
 		f.Message = &out.Message
 	}
-	return c.writePair(f)
+	if err := c.writePair(f); err != nil {
+		return err
+	}
+	return c.sendPosition() // last, because a slave skips the ack of an empty frame that another follows
 }
 
 func (c *peerConn) heartbeatPeriod() time.Duration {

@@ -98,6 +98,8 @@ func TestRecall(t *testing.T) {
 	p.ask(configUpdate("brokerPermission=4\nallowRecallWhenBrokerNotWriteable=false"), nil)
 	p.require(recall("T", handle), protocol.ResponseServiceNotAvailable)
 	p.ask(configUpdate("brokerPermission=6"), nil)
+	p.dispatched()
+	until(t, "the timer has read the recalls", func() bool { return b.delay.Timer.Progress().Unread == 0 })
 	shift.Store(int64(time.Hour))
 	b.delay.Timer.Arrive() // it sleeps by another clock
 	require.Equal(t, "other", string(p.await("T", 0, 0).Body))

@@ -157,7 +157,9 @@ func (p *planned) startSteady(line string) *cluster.Process {
 	argv, ok := javaCommand(p.t, line, "flow.Steady", p.nameServers(), line)
 	require.True(p.t, ok, "install a JDK and Maven, and run `make drills-planned`")
 	if pops(line) {
-		out, err := mqadmin(p.t, "setConsumeMode", "-n", p.nameServers(), "-b", p.leader().addr(), "-t", line, "-g", line+"-pop", "-m", "POP")
+		out, err := mqadmin(p.t, "updateSubGroup", "-n", p.nameServers(), "-b", p.leader().addr(), "-g", line+"-pop")
+		require.NoError(p.t, err, out)
+		out, err = mqadmin(p.t, "setConsumeMode", "-n", p.nameServers(), "-b", p.leader().addr(), "-t", line, "-g", line+"-pop", "-m", "POP")
 		require.NoError(p.t, err, out)
 		argv = slices.Insert(argv, 1, "-Dpop=true")
 	}

@@ -224,7 +224,7 @@ func (s *Service) meet(ctx context.Context, c *peerConn, h Header, peer side) er
 		w.Do = StepNone
 		return c.writeJSON(FrameWelcome, w)
 	case is == replication.Follower:
-		if got.Demote && peer.Epochs.newest().By == me.ID && s.ownPair().Partner == "" {
+		if got.Demote && peer.Epochs.newest().By == me.ID && !s.hasPartner() {
 			// This node stopped leading before its last start.
 			s.forgotEpoch(me, peer)
 		}

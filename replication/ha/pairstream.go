@@ -37,15 +37,17 @@ type pairBeat struct {
 }
 
 func (b *pairBeat) fitness() (f role.Fitness) {
-	for reason, has := range map[role.Fitness]bool{
-		role.Declining: b.Declines && !b.Stopping && !b.Full,
-		role.Stopping:  b.Stopping,
-		role.Full:      b.Full,
-		role.Stalled:   b.Stalled,
-	} {
-		if has {
-			f |= reason
-		}
+	if b.Declines && !b.Stopping && !b.Full {
+		f |= role.Declining
+	}
+	if b.Stopping {
+		f |= role.Stopping
+	}
+	if b.Full {
+		f |= role.Full
+	}
+	if b.Stalled {
+		f |= role.Stalled
 	}
 	return f
 }

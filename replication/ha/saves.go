@@ -22,6 +22,13 @@ func (s *Service) past() role.Past {
 	}
 }
 
+// hasPartner reports whether the epoch file names a partner.
+func (s *Service) hasPartner() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.rec.Partner != ""
+}
+
 // saveRole saves the record that change makes. Before a takeover it removes a partial record: a stream can end inside one,
 // which was never acknowledged.
 func (s *Service) saveRole(at *occasion, epoch role.Beginning, change func(*record)) error {

@@ -521,7 +521,7 @@ func (s *Service) Close() error {
 
 		conns := s.connections()
 		var heir *peerConn
-		if led && s.handsOver.Load() && s.ownPair().Partner == "" {
+		if led && s.handsOver.Load() && !s.hasPartner() {
 			heir = s.leaveLead(conns)
 		}
 		for _, c := range conns {

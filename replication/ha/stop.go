@@ -41,7 +41,7 @@ func (s *Service) part() {
 func (s *Service) tryToPart(ctx context.Context, last bool) bool {
 	st := s.state()
 	stop := role.Stop{Last: last, Expects: s.transfer.expects()}
-	if st.Phase == failover.Waiting && s.ownPair().Partner != "" {
+	if st.Phase == failover.Waiting && s.hasPartner() {
 		stop.Parted = !s.isPartnerAt(ctx)
 	}
 	conns := s.slaveStreams()

@@ -240,12 +240,12 @@ func (b *Broker) logLeads() bool {
 	return b.node.Store.Status().Role == replication.Leader
 }
 
-// holdSends makes new sends wait for the next leader, and gives those that were accepted a moment to be stored.
+// holdSends makes new sends and pops wait for the next leader, and gives those that were accepted a moment to be stored.
 func (b *Broker) holdSends() {
 	const patience = 100 * time.Millisecond
 	b.node.HoldSends()
 	end := time.Now().Add(patience)
-	for b.produce.Storing() && time.Now().Before(end) {
+	for (b.produce.Storing() || b.receive.Popping()) && time.Now().Before(end) {
 		time.Sleep(time.Millisecond)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"rmq/broker/internal/brokertest"
 	"rmq/broker/internal/clients"
+	"rmq/broker/pop"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -130,6 +131,44 @@ func TestOutcomesAndPopsFollowHandOver(t *testing.T) {
 	got := p.pop(fromJava(popRequest("G", "Popped", time.Hour, eventually, "initMode=0")))
 	require.Len(t, got, 1)
 	require.Equal(t, protocol.ResponseSuccess, p.ack("G", "Popped", got[0]))
+}
+
+// Proves that an acknowledgement which meets a hand-over reaches the next leader. Apache's consumers do not repeat it.
+func TestAckWaitsForHandOver(t *testing.T) {
+	t.Parallel()
+	s := startReplicaSet(t, "pair")
+	old, next := s.nodes[0], s.nodes[1]
+	p := connect(t, old)
+	p.send("T", 0, "popped")
+	got := p.pop(popRequest("G", "T", time.Hour, eventually, "initMode=0"))
+	require.Len(t, got, 1)
+
+	acks := make(chan protocol.ResponseCode, 1)
+	require.NoError(t, old.yieldHolding(func() error {
+		brokertest.Spawn(t, func() { acks <- p.ack("G", "T", got[0]) })
+		require.Never(t, func() bool { return len(acks) > 0 }, 50*time.Millisecond, time.Millisecond)
+		switchOver(t, old, next)
+		return nil
+	}))
+	require.Equal(t, protocol.ResponseSuccess, <-acks)
+	require.EqualValues(t, 1, next.receive.Pops.Table.Find(pop.Key{Group: "G", Topic: "T"}).Low())
+}
+
+// Proves that a pop which was passed on is not rejected when the lead returns to the node that passed it on.
+func TestRelayedPopFollowsLeadBack(t *testing.T) {
+	t.Parallel()
+	s := startReplicaSet(t, "pair")
+	first, second := s.nodes[0], s.nodes[1]
+	p := connect(t, first)
+	p.send("T", 0, "before the group")
+	require.Len(t, p.pop(popRequest("G", "T", time.Hour, eventually, "initMode=0")), 1)
+	switchOver(t, first, second)
+
+	responses := make(chan *protocol.Command, 1)
+	brokertest.Spawn(t, func() { responses <- p.call(fromJava(popRequest("G", "T", time.Hour, eventually))) })
+	until(t, "the pop waits at the leader", func() bool { return second.receive.PopHolds.Waiting("T", "G", -1) > 0 || len(responses) > 0 })
+	switchOver(t, second, first)
+	p.require(<-responses, protocol.ResponsePollingTimeout)
 }
 
 // Proves that each new master continues the pops, transactions and timers of its predecessor, and repeats none.

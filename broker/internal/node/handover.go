@@ -21,6 +21,9 @@ func (n *Node) ResumeSends() { n.roles.held.Store(false) }
 // TakesSends reports whether this node leads, and is not handing over.
 func (n *Node) TakesSends() bool { return !n.roles.held.Load() && n.Leads() }
 
+// Settled reports whether this node has taken over the tables, and is not handing over.
+func (n *Node) Settled() bool { return !n.roles.held.Load() && n.Writes() }
+
 // yieldTime is the time after the start of a hand-over in which a change of leader counts as its result.
 const yieldTime = 2 * time.Second
 

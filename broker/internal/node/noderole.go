@@ -37,6 +37,7 @@ type roles struct {
 	yielded    time.Time           // when this node last began to hand the lead over
 	deposed    *replication.Status // the newest without the lead, until NextRole is called
 	leaderless time.Time           // since when no leader is known; zero while one is
+	cutOff     bool                // see CutOff
 }
 
 // Role returns the last status that the log has reported. Its peers and positions are as of that report.
@@ -78,6 +79,8 @@ func (n *Node) ReportRole(st replication.Status) {
 		}
 		n.roles.ledEpoch = st.Epoch
 	}
+	ousted := n.roles.status.Role == replication.Leader && time.Since(n.roles.yielded) >= yieldTime
+	n.roles.cutOff = st.Client == "" && st.Role != replication.Leader && (n.roles.cutOff || ousted && st.Mode.Properties().Consensus())
 	n.roles.status = st
 	n.roles.known = true
 	n.roles.mu.Unlock()
@@ -100,6 +103,14 @@ func (n *Node) noteElection(st replication.Status) {
 		r.leaderless = time.Time{}
 		n.Times.Event(sendtime.EventElection, st.Leader+" leads", took)
 	}
+}
+
+// CutOff reports whether this node has lost its majority as a raft leader, and knows no leader since. The others probably
+// have one, so requests do not wait here.
+func (n *Node) CutOff() bool {
+	n.roles.mu.Lock()
+	defer n.roles.mu.Unlock()
+	return n.roles.cutOff
 }
 
 // FirstRole sets the first status, unless a report has already come: reports arrive on other goroutines.
@@ -166,8 +177,8 @@ func (n *Node) NotLeader() *replication.NotLeaderError {
 
 // OtherLeader returns the client address of the leader, if that is another node. A master that has stepped down stays in its
 // own epoch until its successor leads.
-func (n *Node) OtherLeader() string {
-	if st := n.Role(); st.Role == replication.Follower && st.Leader != st.ID {
+func OtherLeader(st replication.Status) string {
+	if st.Role == replication.Follower && st.Leader != st.ID {
 		return st.Client
 	}
 	return ""

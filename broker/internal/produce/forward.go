@@ -39,9 +39,6 @@ type forwarder struct {
 	Mu      sync.Mutex
 	Since   time.Time // when the first send began to wait for a leader; zero while none waits
 	led     bool      // there was a leader at the last call of follow
-	leading bool      // that was this node
-	// deposed is set from the loss of a raft leader's majority until a leader is known. It is probably cut off.
-	deposed bool
 	refused refusedBy // the latest refusal, see doubts
 	Reached time.Time // when this node last led or had a connection to the leader; zero: never
 	closed  bool
@@ -61,8 +58,6 @@ type refusedBy struct {
 }
 
 const (
-	// leaderPoll is the time between two checks by a send that waits for a leader.
-	leaderPoll = 5 * time.Millisecond
 	// leaderDoubt is the time for which a node that has refused a send is avoided, unless it is elected again.
 	leaderDoubt = 50 * time.Millisecond
 	// leaderAnswer is the time that a former leader gets to answer the sends under way.
@@ -258,7 +253,7 @@ func (f *forwarder) await(ctx context.Context, here bool) *leaderLink {
 		if here && !f.svc.nextLeader() {
 			return nil
 		}
-		if !run.Sleep(ctx, leaderPoll, nil) {
+		if !run.Sleep(ctx, rpc.LeaderPoll, nil) {
 			return nil
 		}
 	}
@@ -268,14 +263,15 @@ func (f *forwarder) await(ctx context.Context, here bool) *leaderLink {
 
 // Patient reports whether to go on waiting for a leader. All waiting sends share one deadline.
 func (f *forwarder) Patient(now time.Time) bool {
-	leaderless := f.svc.Store.Status().Client == "" // the log has a new leader before follow is called
+	if f.svc.CutOff() {
+		return false
+	}
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
 	if f.Since.IsZero() {
 		f.Since = now
 	}
-	cutOff := f.deposed && leaderless
-	return !f.closed && !cutOff && now.Sub(f.Since) < rpc.LeaderWait
+	return !f.closed && now.Sub(f.Since) < rpc.LeaderWait
 }
 
 // found resets the deadline of patient, because there is a leader.
@@ -288,14 +284,7 @@ func (f *forwarder) found() {
 // connect connects to the leader that the log names.
 func (f *forwarder) connect(ctx context.Context) *leaderLink {
 	st := f.svc.Role()
-	if st.Role != replication.Follower || st.Client == "" {
-		return nil
-	}
-	// A master that has stepped down stays in its own epoch until its successor leads, which rejects sends until then.
-	if st.Leader == st.ID {
-		return nil
-	}
-	if f.doubts(st.Client, st.Epoch) {
+	if node.OtherLeader(st) == "" || f.doubts(st.Client, st.Epoch) {
 		return nil
 	}
 
@@ -357,8 +346,6 @@ func (f *forwarder) follow(st replication.Status) {
 		f.rejections.End()
 	}
 	f.led = st.Client != ""
-	f.deposed = !f.led && (f.deposed || f.leading && st.Mode.Properties().Consensus() && !f.svc.Yielded())
-	f.leading = st.Role == replication.Leader
 }
 
 // abandon closes the link to a former leader after leaderAnswer, because that node may be frozen while clients wait.

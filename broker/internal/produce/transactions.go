@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"time"
 
 	"rmq/auth"
 	"rmq/broker/internal/clients"
@@ -17,7 +16,6 @@ import (
 	"rmq/broker/transaction"
 	"rmq/engine"
 	"rmq/internal/holdup"
-	"rmq/internal/run"
 	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -99,23 +97,13 @@ func (svc *Service) endTransaction(c *remoting.Conn, req *protocol.Command) *pro
 	}
 
 	// An outcome is one-way, so a producer cannot repeat it. During a hand-over it waits for the next leader.
-	for began := time.Now(); ; {
-		if resp, done := svc.endAtLeader(c, req, &h); done {
-			return resp
-		}
-		// A former leader may pass it on before this node has taken up its role.
-		moves := svc.Leads() || svc.Forwards() || req.GetString(rpc.ExtRelayed) != ""
-		patient := moves && time.Since(began) < rpc.LeaderWait
-		if !patient || !run.Sleep(svc.Tasks.Context(), leaderPoll, nil) {
-			return endAnswer(transaction.ErrNotMaster).Answer(req)
-		}
-	}
+	return svc.mux.AwaitLeader(req, svc.AppendWait(), func() *protocol.Command { return svc.endHere(c, req, &h) })
 }
 
-// endAtLeader stores an outcome or passes it on. done is false if no node takes it now.
-func (svc *Service) endAtLeader(c *remoting.Conn, req *protocol.Command, h *protocol.EndTransactionHeader) (_ *protocol.Command, done bool) {
+// endHere stores an outcome. It returns nil if the append will respond.
+func (svc *Service) endHere(c *remoting.Conn, req *protocol.Command, h *protocol.EndTransactionHeader) *protocol.Command {
 	if !svc.TakesSends() {
-		return svc.endElsewhere(req)
+		return endAnswer(transaction.ErrNotMaster).Answer(req)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), svc.AppendWait())
 	defer cancel()
@@ -124,10 +112,10 @@ func (svc *Service) endAtLeader(c *remoting.Conn, req *protocol.Command, h *prot
 		return svc.Transact.End(ctx, e, dst)
 	})
 	if op == nil {
-		return endAnswer(err).Answer(req), !errors.Is(err, transaction.ErrNotMaster)
+		return endAnswer(err).Answer(req)
 	}
 	cs.submitAlone(op)
-	return nil, true
+	return nil
 }
 
 // endNow is endTransaction on the reader of the connection, which must not wait. It returns false if the request needs
@@ -231,26 +219,6 @@ func endAnswer(err error) *reject.Error {
 	}
 	code, text, _ := reject.StoreCode(err)
 	return reject.New(code, text)
-}
-
-// endElsewhere passes the outcome on to the leader, because producers may refresh their routes only every 30 seconds.
-func (svc *Service) endElsewhere(req *protocol.Command) (_ *protocol.Command, done bool) {
-	leader := svc.OtherLeader()
-	if leader == "" || req.GetString(rpc.ExtRelayed) != "" {
-		return nil, false
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), svc.AppendWait())
-	defer cancel()
-	again := req.Clone()
-	again.Add(rpc.ExtRelayed, "true")
-	if req.IsOneway() {
-		return nil, svc.Peers.Oneway(ctx, leader, again) == nil
-	}
-	resp, err := svc.Peers.Call(ctx, leader, again)
-	if err != nil {
-		return nil, false
-	}
-	return protocol.NewResponse(req, protocol.ResponseCode(resp.Code), string(resp.Remark)), true
 }
 
 // mayResume limits a request with a topic to messages of that topic. It checks before the request is relayed,

@@ -99,7 +99,7 @@ func (svc *Service) popMessage(c *remoting.Conn, req *protocol.Command) *protoco
 func (svc *Service) servePop(call *popCall) *protocol.Command {
 	call.s = svc.Pops
 	call.began = time.Now()
-	if svc.Pops.NotReady() != nil && call.relay() {
+	if !svc.Settled() && call.relay() {
 		return nil
 	}
 	if no := call.check(); no != nil {
@@ -233,10 +233,13 @@ func (p *popCall) Run() {
 	onCold := p.cold
 	p.cold = false
 	// The leader may have changed while the call was held.
+	svc.popping.Add(1)
+	defer svc.popping.Add(-1)
+	if !svc.Settled() && p.relay() {
+		return
+	}
 	if no := p.s.NotReady(); no != nil {
-		if !p.relay() {
-			p.refuseWith(no)
-		}
+		p.refuseWith(no)
 		return
 	}
 	if no := svc.meta.Barred(p.h.ConsumerGroup, p.h.Topic); no != nil {

@@ -45,6 +45,7 @@ type Service struct {
 	modes       *requestModes
 	sweptRules  *auth.Rules // of access control, at the last sweep
 	relayedPops atomic.Int32
+	popping     atomic.Int32
 	inheriting  sync.Mutex  // one InheritPops at a time
 	searching   atomic.Bool // it is running
 }
@@ -127,9 +128,9 @@ func (svc *Service) Routes(m *rpc.Mux) {
 	m.RefuseCode(protocol.RequestPopRollback, rpc.NotSupported(int32(protocol.RequestPopRollback)))
 
 	finish := m.Family(rpc.FamilyAck)
-	finish(protocol.RequestAckMessage, auth.Pull, m.ByLeader(rpc.Handle(svc.ackMessage)))
-	finish(protocol.RequestChangeMessageInvisibleTime, auth.Pull, m.ByLeader(rpc.Handle(svc.changeInvisibleTime)))
-	finish(protocol.RequestBatchAckMessage, auth.AckBatch, m.ByLeader(rpc.Handle(svc.batchAck)))
+	finish(protocol.RequestAckMessage, auth.Pull, m.Awaiting(rpc.Handle(svc.ackMessage)))
+	finish(protocol.RequestChangeMessageInvisibleTime, auth.Pull, m.Awaiting(rpc.Handle(svc.changeInvisibleTime)))
+	finish(protocol.RequestBatchAckMessage, auth.AckBatch, m.Awaiting(rpc.Handle(svc.batchAck)))
 
 	admin := m.Family(rpc.FamilyAdmin)
 	admin(protocol.RequestQueryAssignment, auth.QueryAssignment, m.ByLeader(rpc.Handle(svc.queryAssignment)))

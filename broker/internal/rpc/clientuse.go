@@ -25,11 +25,15 @@ func (mux *Mux) tick(now time.Time) {
 	mux.second.Store(1 + int64(now.Sub(mux.born)/time.Second))
 }
 
+// FromOwnClient reports whether rmq's client, or one of its tools or nodes, has made a request.
+func FromOwnClient(req *protocol.Command) bool {
+	return req.Language == protocol.Go && req.Version == protocol.Version
+}
+
 // noteUse is called on the reader with each request. rmq's own client, tools and nodes do not count: they find another
 // node as soon as this one rejects a request.
 func (mux *Mux) noteUse(cs *Conn, r *Route, req *protocol.Command) {
-	own := req.Language == protocol.Go && req.Version == protocol.Version
-	if own || cs.use.relays {
+	if FromOwnClient(req) || cs.use.relays {
 		return
 	}
 	var last *atomic.Int64

@@ -60,10 +60,13 @@ func (s *Service) greetAll(ctx context.Context, addrs []string) (all []sighting)
 	wait.Wait()
 	// The newest first, and of those the one that leads.
 	slices.SortFunc(all, func(a, b sighting) int {
-		if a.Epochs.Last() == b.Epochs.Last() && a.leads() {
+		switch {
+		case a.Epochs.Last() != b.Epochs.Last() || a.leads() == b.leads():
+			return cmp.Compare(b.Epochs.Last(), a.Epochs.Last())
+		case a.leads():
 			return -1
 		}
-		return cmp.Compare(b.Epochs.Last(), a.Epochs.Last())
+		return 1
 	})
 	return all
 }

@@ -74,6 +74,7 @@ func (s *Store) loadQueues(ctx context.Context, ld *loaded, foreign bool) error 
 		Logger:        s.o.Logger,
 		JournalDir:    layout.OwnDir(s.o.Dir),
 		Foreign:       foreign,
+		PendingBytes:  s.o.QueueCache / queue.PendingCeiling,
 		DirectEntries: s.o.directEntries,
 	}
 	if ld.State != nil {

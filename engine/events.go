@@ -73,6 +73,8 @@ type Stats struct {
 	MaxUnflushed       int64 // W, the promised loss bound under async flush; 0 under sync
 	Queues             int   // consume queues, empty ones included
 	TailCacheBytes     int64 // memory of the newest part of the log
+	QueueCacheBytes    int64 // memory for queue entries that wait for their files
+	ScrubMemoryBytes   int64 // a second slot table, while the key index is checked
 	MappedBytes        int64 // of the log, mapped for readers
 	RecycledBytes      int64 // of the log, released from the page cache because new pages were slow to come
 	PendingBytes       int64 // appended but not written yet

@@ -176,7 +176,7 @@ func (k *keeper) run(ctx context.Context) error {
 		lag := l.Dispatched.Load() - k.last
 		held := k.s.queues.PendingBytes()
 		k.held = min(k.held, held)
-		checkpointDue := lag >= k.s.o.CheckpointBytes || held-k.held >= checkpointEntries ||
+		checkpointDue := lag >= k.s.o.CheckpointBytes || held-k.held >= min(checkpointEntries, k.s.o.QueueCache/queue.PendingCeiling) ||
 			lag > 0 && time.Since(k.lastRun) >= k.s.tuned.Load().CheckpointPeriod
 		k.mu.Unlock()
 

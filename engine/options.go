@@ -103,6 +103,7 @@ type Options struct {
 	MaxUnflushed    int64 // appends wait at this many bytes not yet on disk, which is W under async flush; 0: 1 GiB
 	MaxPending      int64 // bytes with an offset but not yet written; 0: 64 MiB
 	TailCache       int64 // the newest log bytes kept in memory for readers; 0: 16 MiB
+	QueueCache      int64 // queue entries that wait in memory for their files; a third of it is the target; 0: 384 MiB
 
 	// DispatchDisabled leaves queues and index as Open found or made them. New records cannot be read by queue or key
 	// until the next Open, which dispatches them first, as always. Use it to measure the log alone.
@@ -204,6 +205,7 @@ func (o *Options) EnsureDefaults() {
 	o.MaxUnflushed = cmp.Or(o.MaxUnflushed, 1<<30)
 	o.MaxPending = cmp.Or(o.MaxPending, 64<<20)
 	o.TailCache = cmp.Or(o.TailCache, 16<<20)
+	o.QueueCache = cmp.Or(o.QueueCache, 384<<20)
 	o.CheckpointBytes = cmp.Or(o.CheckpointBytes, 1<<30)
 	o.CheckpointPeriod = cmp.Or(o.CheckpointPeriod, 60*time.Second)
 	o.Retention.ensureDefaults()

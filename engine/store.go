@@ -497,6 +497,7 @@ func (s *Store) Stats() Stats {
 		QueueRebuilds:      s.queues.Rebuilds.Load(),
 		RecycledBytes:      l.Pages.Released.Load(),
 		MappedBytes:        s.mapped.Bytes(),
+		QueueCacheBytes:    s.queues.ArenaBytes(),
 		TailCacheBytes:     l.Chunks.Bytes(),
 	}
 	h := s.heal
@@ -504,6 +505,7 @@ func (s *Store) Stats() Stats {
 	st.Losses, st.LostBytes = h.Losses.Load(), h.LostBytes.Load()
 	if s.index != nil {
 		st.IndexRebuilds = s.index.Rebuilds.Load()
+		st.ScrubMemoryBytes = s.index.ScrubBytes.Load()
 	}
 	st.PendingBytes = st.Appended - st.Written
 	return st

@@ -50,8 +50,9 @@ type Index struct {
 	cuts    int           // counts truncations
 	rebuild *indexRebuild // nil while the index is complete
 
-	wake     chan struct{} // capacity 1: a rebuild is due
-	Rebuilds atomic.Int64
+	wake       chan struct{} // capacity 1: a rebuild is due
+	Rebuilds   atomic.Int64
+	ScrubBytes atomic.Int64 // of memory that a scrub has now
 
 	topic  []byte // the topic of the last call of KeysOf
 	prefix int32  // its hash

@@ -71,6 +71,9 @@ func (c *indexCheck) run(ctx context.Context) error {
 	if err := c.head(); err != nil {
 		return err
 	}
+	table := int64(c.f.nSlots) * format.IndexSlotBytes
+	c.x.ScrubBytes.Add(table)
+	defer c.x.ScrubBytes.Add(-table)
 	if err := c.entries(ctx); err != nil {
 		return err
 	}

@@ -120,7 +120,7 @@ func (t *Table) Checkpoint(ctx context.Context) error {
 func (t *Table) relieve() {
 	t.maint.Lock()
 	defer t.maint.Unlock()
-	ceiling := pendingCeiling * t.o.PendingBytes
+	ceiling := PendingCeiling * t.o.PendingBytes
 	if t.PendingBytes() < t.relieveAt.Load() {
 		return
 	}

@@ -95,8 +95,10 @@ type Table struct {
 	recovering bool // until RestoreOffsets: the file of offsets may be ahead of the queues: do not replace it
 }
 
+// PendingCeiling times PendingBytes is the memory at which a put writes entries itself.
+const PendingCeiling = 3
+
 const (
-	pendingCeiling  = 3               // times PendingBytes
 	overflowTime    = 2 * time.Second // limits the time that a checkpoint spends on writing queues to free memory
 	maxTouchedFiles = 32              // with more files to sync, the whole file system is synced instead
 
@@ -123,7 +125,7 @@ func NewTable(o Options) *Table {
 		topics:     map[string][]*ConsumeQueue{},
 		recovering: true,
 	}
-	t.relieveAt.Store(pendingCeiling * o.PendingBytes)
+	t.relieveAt.Store(PendingCeiling * o.PendingBytes)
 	t.clearSyncs()
 	t.index.Store(newQueueIndex(64))
 	t.journal = newQueueJournal(o.FS, o.JournalDir, o.FileBytes)
@@ -326,6 +328,14 @@ func (t *Table) ClassicPos(pos int64) int64 {
 		q.mu.Unlock()
 	}
 	return pos
+}
+
+// ArenaBytes is the memory that is set aside for such entries, in use or not.
+func (t *Table) ArenaBytes() int64 {
+	if slabs := t.arena.slabs.Load(); slabs != nil {
+		return int64(len((*slabs)[0]) + (len(*slabs)-1)*slabBytes)
+	}
+	return 0
 }
 
 // PendingBytes is the memory of entries that wait for their file.

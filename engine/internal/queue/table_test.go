@@ -787,7 +787,7 @@ func TestQueueMemoryCeiling(t *testing.T) {
 	table := newTable(t, Options{FileBytes: 20_000, PendingBytes: limit})
 	for i := range int64(200_000) {
 		require.NoError(t, table.Get([]byte("T"), int32(i%100)).put(i/100, i*100, 100, i))
-		require.LessOrEqual(t, table.PendingBytes(), int64(pendingCeiling*limit+slabBytes/16))
+		require.LessOrEqual(t, table.PendingBytes(), int64(PendingCeiling*limit+slabBytes/16))
 	}
 	var e [1]format.CQEntry
 	for i := int64(0); i < 200_000; i += 999 {

@@ -251,6 +251,9 @@ func serve(l *Loaded, file string, log *daemon.Log, stdout io.Writer) (code int,
 		r.Ports += "\n"
 	}
 	fmt.Fprint(stdout, r.Boot, "\n", r.Ports, where)
+	if err := notify("READY=1"); err != nil {
+		log.Warn("systemd cannot be told that the start has ended", "err", err)
+	}
 
 	var failed error
 	// Only SIGHUP continues the loop.

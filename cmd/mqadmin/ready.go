@@ -81,7 +81,7 @@ func readiness(ctx context.Context, home string, stdout io.Writer) error {
 	asked := 0
 	faults := false
 	for _, role := range []string{"namesrv", "broker"} {
-		found, err := daemon.Processes(home, role)
+		found, err := daemon.Find(home, role, "")
 		if err != nil {
 			return err
 		}

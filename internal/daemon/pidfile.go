@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -186,9 +187,37 @@ func Processes(home, role string) ([]Process, error) {
 	return found, nil
 }
 
+// packagedHomes has the homes of the systemd units, under the names of their roles.
+const packagedHomes = "/var/lib/rmq"
+
+// Find returns the daemons of a role that a tool means, those started with configFile if that is set. Without a home they are
+// this user's, or else the one of the packages.
+func Find(home, role, configFile string) ([]Process, error) {
+	others := func(p Process) bool { return configFile != "" && !p.StartedWith(configFile) }
+	found, err := Processes(home, role)
+	if found = slices.DeleteFunc(found, others); len(found) > 0 || home != "" {
+		return found, err
+	}
+	packaged, packagedErr := Processes(filepath.Join(packagedHomes, role), role)
+	if errors.Is(packagedErr, fs.ErrPermission) {
+		packagedErr = nil // it is not this user's to find
+	}
+	// The user of the units writes those files, and must not make root signal a process of another user.
+	packaged = slices.DeleteFunc(packaged, func(p Process) bool {
+		return others(p) || !host.SameOwner(p.Path, "/proc/"+strconv.Itoa(p.PID))
+	})
+	if len(packaged) > 0 {
+		return packaged, nil
+	}
+	return nil, errors.Join(err, packagedErr)
+}
+
 // readPID reads a pid file, and removes it if its process is gone.
 func readPID(name, role string) (p Process, running bool, err error) {
 	f, err := host.OpenFile(name, os.O_RDWR, 0)
+	if errors.Is(err, fs.ErrPermission) {
+		f, err = host.OpenFile(name, os.O_RDONLY, 0)
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return p, false, nil
 	}

@@ -58,3 +58,9 @@ func Space(name string) (total, free, avail int64, err error) {
 	block := uint64(st.Bsize)
 	return int64(st.Blocks * block), int64(st.Bfree * block), int64(st.Bavail * block), nil
 }
+
+// SameOwner reports whether two files exist and belong to one user.
+func SameOwner(a, b string) bool {
+	var ofA, ofB unix.Stat_t
+	return unix.Lstat(a, &ofA) == nil && unix.Lstat(b, &ofB) == nil && ofA.Uid == ofB.Uid
+}

@@ -133,3 +133,6 @@ func Space(name string) (total, free, avail int64, err error) {
 	// Under a quota the total is that of the user, and the free part that of the disk.
 	return int64(t), int64(min(f, t)), int64(a), nil
 }
+
+// SameOwner returns false: it is not known.
+func SameOwner(string, string) bool { return false }

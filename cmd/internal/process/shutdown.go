@@ -55,6 +55,7 @@ var stopHelp = Help{
 	Program: "mqshutdown broker|namesrv",
 	Summary: "Stop the brokers or name servers of this host gracefully, and wait until they have exited.\n\n" +
 		"They are found by their pid files in ROCKETMQ_HOME/run.\n" +
+		"Without that variable they are those of this user, or else those of the systemd units.\n" +
 		"The key rocketmqHome in the file of -c overrides ROCKETMQ_HOME.",
 	Examples: []string{
 		"mqshutdown broker",
@@ -112,14 +113,9 @@ func parseStop(args []string) (r stopRequest, help string, err error) {
 
 // stopAll stops the daemons that r selects, and waits until they have ended.
 func stopAll(ctx context.Context, r stopRequest, stdout io.Writer) error {
-	found, err := daemon.Processes(r.home, r.role)
+	found, err := daemon.Find(r.home, r.role, r.file)
 	if err != nil {
 		return err
-	}
-	if r.file != "" {
-		found = slices.DeleteFunc(found, func(p daemon.Process) bool {
-			return !p.StartedWith(r.file)
-		})
 	}
 	if len(found) == 0 {
 		dir, err := daemon.RunDir(r.home)

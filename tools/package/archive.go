@@ -73,6 +73,7 @@ func (r *release) installable(format, arch string, entries []entry) (string, err
 		Description: "Message broker with the architecture and wire protocol of RocketMQ\n name server, broker, tools for operators, and a benchmark",
 	}
 	info.Scripts.PostInstall = filepath.Join(r.source, "deploy", "postinstall.sh")
+	info.Scripts.PreRemove = filepath.Join(r.source, "deploy", "preremove.sh")
 	for _, e := range entries {
 		if e.root == "" {
 			continue

@@ -44,7 +44,7 @@ type History struct {
 	heardAt int64 // the uptime at its arrival
 }
 
-// New returns the history of source. boot identifies the present boot of the machine, and may be empty.
+// New returns the history of source. boot identifies the origin of the monotonic clock, and may be empty.
 func New(source func() time.Time, boot string, log *slog.Logger) *History {
 	h := &History{source: source, boot: boot, log: log}
 	if t := source(); t != t.Round(0) { // it has a monotonic reading

@@ -8,5 +8,6 @@
 //	file_*         opening, locking and identifying files; free space
 //	process_*      signals, children, and whether a process runs
 //	machine_*      memory, boot id and clocks
+//	monotonic      the origin of the monotonic clock
 //	sleep_*        sleeps that end on time
 package host

@@ -82,7 +82,7 @@ func New(o Environment, log *slog.Logger, clock func() time.Time) *Node {
 	if clock == nil {
 		clock = time.Now
 	}
-	boot := cmp.Or(o.BootID, host.BootID())
+	boot := cmp.Or(o.BootID, host.MonotonicID())
 	if o.Rebooted {
 		boot = ""
 	}

@@ -20,6 +20,8 @@ type Service struct {
 	clients *clients.Service
 	pull    *pull.Service
 	receive *receive.Service
+
+	times storeTimes
 }
 
 // New makes the feature.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"rmq/broker/internal/admin"
+	"rmq/broker/internal/budget"
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/clocks"
 	"rmq/broker/internal/delay"
@@ -35,6 +36,7 @@ import (
 	"rmq/internal/evidence"
 	"rmq/internal/health"
 	"rmq/internal/host"
+	"rmq/internal/memory"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
 	"rmq/remoting"
@@ -72,7 +74,7 @@ type Options struct {
 	// Wrap puts a store of the program's own around the one that was opened. The broker keeps all that the
 	// inner one can do beyond [Store]: its flush, its retention pin, its repairs, promotions. It may be nil.
 	Wrap func(s Store) Store
-	// MemoryLimit limits the memory of the process, in bytes, unless memoryLimit is set; 0: no limit.
+	// MemoryLimit limits the memory of the process, in bytes; 0: no limit. The lower of it and memoryLimit applies.
 	MemoryLimit int64
 	// Fatal is called once when the store fails for good: the broker stores nothing more until the process is
 	// started again. Sends under way have been answered. nil: the broker only logs it.
@@ -148,9 +150,7 @@ func New(o Options) (*Broker, error) {
 	if o.Meta == nil {
 		o.Meta = NewFileMetaLog(o.FS, c.MetaDir(), o.Logger)
 	}
-	if c.MemoryLimit > 0 {
-		o.MemoryLimit = int64(c.MemoryLimit)
-	}
+	o.MemoryLimit = int64(memory.Limit(o.MemoryLimit).Lower(memory.Limit(c.MemoryLimit)))
 
 	b := assemble(o)
 	if err := b.node.Configure(o.Settings); err != nil {
@@ -187,6 +187,7 @@ func assemble(o Options) *Broker {
 	}
 	b.slave = add(b, slave.New(n, b.tables, b.register, b.clients))
 	b.produce = add(b, produce.New(n, b.mux, b.meta, b.register, b.clients, b.delay, b.receive))
+	add(b, budget.New(n, b.produce.SendBytes.Load))
 	b.progress = add(b, progress.New(n, b.meta, b.clients, b.pull, b.receive))
 	b.reconfig = add(b, reconfig.New(n, b.mux, b.tables, b.meta, b.register, changes))
 	b.slave.Unfit = b.reconfig.Unfit

@@ -6,10 +6,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"rmq/broker/internal/metrics"
 	"rmq/broker/internal/rpc"
+	"rmq/internal/memory"
 	"rmq/internal/version"
 )
 
@@ -39,6 +39,9 @@ func (b *Broker) LeaderAddr() string {
 // Memory returns the bytes of memory that the process may use: its limit, or else all of the machine.
 func (b *Broker) Memory() int64 { return b.node.HostMemory }
 
+// Budget returns the quotas from which a front end takes the memory for its clients.
+func (b *Broker) Budget() *memory.Budget { return b.node.Memory }
+
 // Reload applies the live keys of next, the configuration as it was read again.
 func (b *Broker) Reload(next *Settings) error { return b.reconfig.Reload(next) }
 
@@ -63,13 +66,12 @@ func (b *Broker) Metrics() http.Handler {
 		"cluster":   c.BrokerClusterName,
 		"node_id":   c.BrokerName,
 	}
-	prometheus.WrapRegistererWith(labels, reg).MustRegister(b)
 	reg.MustRegister(
 		version.Metric(),
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 	)
-	return promhttp.HandlerFor(reg, promhttp.HandlerOpts{})
+	return &metrics.Page{Collect: b.Collect, Labels: labels, Others: reg, Memory: b.node.Memory}
 }
 
 // Describe implements prometheus.Collector.

@@ -42,8 +42,7 @@ func (b *Broker) listen(ctx context.Context, c *Config) (err error) {
 		Handler:       b,
 		IdleTimeout:   c.ConnectionMaxIdle,
 		Logger:        b.node.Log,
-		MaxUnsentAll:  b.maxUnsent(),
-		MaxReading:    b.maxUnsent(),
+		Memory:        b.node.Memory,
 		MaxFrameBytes: int(c.MaxFrameBytes),
 		TLS:           b.node.TLS.Port.Config,
 		RequireTLS:    b.node.TLS.Port.Required,
@@ -71,15 +70,4 @@ func (b *Broker) listen(ctx context.Context, c *Config) (err error) {
 		}
 	}
 	return nil
-}
-
-// maxUnsent bounds the bytes of answers that clients have not read yet, over all connections. The same bound applies
-// to large requests that are being read. It is 64 MiB, or a sixteenth of the memory limit if that is less, because
-// the answers may pin a few times their size in the store.
-func (b *Broker) maxUnsent() int64 {
-	const most = 64 << 20
-	if limit := b.o.MemoryLimit; limit > 0 {
-		return min(most, limit/16)
-	}
-	return most
 }

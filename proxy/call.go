@@ -1,13 +1,11 @@
 package proxy
 
 import (
-	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"runtime/debug"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -62,7 +60,8 @@ type call struct {
 	method *grpc.StreamDesc
 	conn   *connection
 	frames frames
-	held   int64 // bytes of conn.reading
+
+	held, kept int64 // bytes of the request: in conn.reading, or else in its quota
 }
 
 // rejection is the error of a request that was not read.
@@ -90,14 +89,14 @@ func (s *Server) serve(method *grpc.StreamDesc, stream grpc.ServerStream) (err e
 	if method.ServerStreams {
 		calls = &c.conn.streams
 	}
-	if !calls.take(1, grantedCalls) {
+	if !calls.Take(1, grantedCalls) {
 		no := statusf(v2.Code_TOO_MANY_REQUESTS,
 			"this connection has as many calls open as the memory of the broker allows: make fewer, or raise memoryLimit")
 		s.logRefusal(ctx, method.StreamName, &v2.HeartbeatResponse{Status: no})
 		// A response with only a status would make clients drop their receipt, see ChangeInvisibleDuration.
 		return status.Error(codes.ResourceExhausted, no.Message)
 	}
-	defer calls.release(1)
+	defer calls.Release(1)
 	defer c.release()
 
 	err = method.Handler(s, c)
@@ -123,13 +122,6 @@ func (s *Server) recovered(method string, err *error) {
 	*err = status.Error(codes.Internal, "a fault of the broker, see its log")
 }
 
-// release returns the memory of the request.
-func (c *call) release() {
-	if c.held > 0 {
-		c.conn.reading.release(c.held)
-	}
-}
-
 // RecvMsg implements grpc.ServerStream. It returns a *rejection for a request that it does not read.
 func (c *call) RecvMsg(into any) error {
 	var head [5]byte // whether the request is compressed, and its length
@@ -141,27 +133,13 @@ func (c *call) RecvMsg(into any) error {
 	}
 
 	size := int64(binary.BigEndian.Uint32(head[1:]))
-	if size > smallBytes {
-		if err := c.admit(size); err != nil {
-			return err
-		}
-		if c.method.ClientStreams {
-			defer c.conn.reading.release(size) // the stream outlives each of its requests
-		} else {
-			c.held = size
-		}
-		slow := time.AfterFunc(slowTime, func() {
-			c.s.hangUpSlow(c.conn, "does not finish a large request")
-		})
-		defer slow.Stop()
+	whole, err := c.read(size)
+	if c.method.ClientStreams {
+		defer c.release() // the stream outlives each of its requests
 	}
-
-	data, err := c.frames.Read(int(size))
 	if err != nil {
 		return err
 	}
-	whole := data.MaterializeToBuffer(mem.DefaultBufferPool())
-	data.Free()
 	defer whole.Free()
 
 	// Further bytes would take memory for as long as the call waits.
@@ -169,38 +147,6 @@ func (c *call) RecvMsg(into any) error {
 		return status.Error(codes.InvalidArgument, "the call has more than one request")
 	}
 	return decode(whole.ReadOnlyData(), into.(proto.Message))
-}
-
-// admit decides whether a large request is read, and blocks until there is memory for it.
-func (c *call) admit(size int64) error {
-	ctx := c.Context()
-	if _, no := c.s.caller(ctx); no != nil {
-		return &rejection{no}
-	}
-
-	if c.method.StreamName != "SendMessage" && size > maxOtherBytes {
-		return reject(v2.Code_BAD_REQUEST, "the request has %d bytes, the limit is %d", size, maxOtherBytes)
-	}
-	const besideBody = 1 << 20
-	one := int64(c.s.broker.Config().MaxMessageSize) + besideBody
-	if limit := max(c.s.limits.reading.limit, one); size > limit {
-		return reject(v2.Code_MESSAGE_BODY_TOO_LARGE,
-			"the request has %d bytes, the limit is %d: send fewer or smaller messages (maxMessageSize)", size, limit)
-	}
-
-	if c.conn.reading.take(size, grantedBytes) {
-		return nil
-	}
-	arrived := min(size, streamWindow)
-	if !c.conn.queued.take(arrived, 0) {
-		return reject(v2.Code_TOO_MANY_REQUESTS,
-			"too many large requests wait for memory: send fewer at once, or raise memoryLimit")
-	}
-	defer c.conn.queued.release(arrived)
-	if !c.conn.reading.await(ctx, size, grantedBytes) {
-		return context.Cause(ctx)
-	}
-	return nil
 }
 
 // SendMsg implements grpc.ServerStream.

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"rmq/auth"
+	"rmq/internal/memory"
 	"rmq/proxy/v2"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -36,9 +37,9 @@ type client struct {
 	began   time.Time // its first call
 	// oneAddress is set for a library that cannot go on with the next address of a queue.
 	oneAddress bool
-	place      *share        // of limits.clients
-	places     int64         // that it takes there; under the lock of the server
-	large      chan struct{} // has an element for each of its pops of a large batch
+	place      *memory.Holder // of limits.clients
+	places     int64          // that it takes there; under the lock of the server
+	large      chan struct{}  // has an element for each of its pops of a large batch
 	acks       gatherer
 
 	signing     sync.Mutex
@@ -68,7 +69,7 @@ func (s *Server) client(ctx context.Context) (*client, *v2.Status) {
 	c := s.clients[who.clientKey]
 	if c == nil {
 		place := &s.connectionOf(ctx).clients
-		if !place.take(1, 0) {
+		if !place.Take(1, 0) {
 			return nil, statusf(v2.Code_TOO_MANY_REQUESTS,
 				"this connection has as many client ids as the memory of the broker allows: "+
 					"use fewer, or raise memoryLimit")
@@ -105,7 +106,7 @@ func (c *client) makeRoom(settings *v2.Settings) bool {
 	if more <= 0 || c.s.clients[c.clientKey] != c {
 		return more <= 0
 	}
-	if !c.place.take(more, 0) {
+	if !c.place.Take(more, 0) {
 		return false
 	}
 	c.places += more
@@ -142,7 +143,7 @@ func (s *Server) sweep(now time.Time) {
 		c.gone = c.stream == nil && c.waiting == 0 && now.Sub(c.seen) > silence
 		if c.gone {
 			delete(s.clients, key)
-			c.place.release(c.places)
+			c.place.Release(c.places)
 			gone = append(gone, c)
 		}
 		c.mu.Unlock()
@@ -159,7 +160,7 @@ func (c *client) leave() {
 	c.s.mu.Lock()
 	if c.s.clients[c.clientKey] == c {
 		delete(c.s.clients, c.clientKey)
-		c.place.release(c.places)
+		c.place.Release(c.places)
 	}
 	c.s.mu.Unlock()
 

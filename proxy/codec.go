@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"rmq/internal/memory"
 	"rmq/proxy/v2"
 )
 
@@ -91,17 +92,17 @@ func (codec) Marshal(v any) (mem.BufferSlice, error) {
 }
 
 // unsentPool is a mem.BufferPool that counts its buffers.
-type unsentPool struct{ unsent *share }
+type unsentPool struct{ unsent *memory.Holder }
 
 // Get implements mem.BufferPool.
 func (p unsentPool) Get(n int) *[]byte {
 	buf := mem.DefaultBufferPool().Get(n)
-	p.unsent.add(int64(cap(*buf)))
+	p.unsent.Add(int64(cap(*buf)))
 	return buf
 }
 
 // Put implements mem.BufferPool.
 func (p unsentPool) Put(buf *[]byte) {
-	p.unsent.release(int64(cap(*buf)))
+	p.unsent.Release(int64(cap(*buf)))
 	mem.DefaultBufferPool().Put(buf)
 }

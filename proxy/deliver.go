@@ -81,7 +81,7 @@ func (r *receiving) records(resp *protocol.Command) iter.Seq2[*message.Record, *
 
 // deliver sends the messages of an answer to the client. If that fails, they become visible again at once.
 func (r *receiving) deliver(stream receiveStream, resp *protocol.Command) error {
-	defer r.conn.popped.release(int64(len(resp.Body)))
+	defer r.conn.popped.Release(int64(len(resp.Body)))
 	err := stream.Send(statusPart(statusOK))
 	for rec, handle := range r.records(resp) {
 		if err != nil {
@@ -104,10 +104,10 @@ func (r *receiving) send(stream receiveStream, rec *message.Record, handle *rece
 	limit := r.c.s.broker.Config().MaxMessageSize
 	if isPacked(rec) {
 		// The stored size says nothing about the memory that this takes.
-		if !r.conn.unsent.await(stream.Context(), int64(limit), 0) {
+		if !r.conn.unsent.Await(stream.Context().Done(), int64(limit), 0) {
 			return context.Cause(stream.Context())
 		}
-		defer r.conn.unsent.release(int64(limit))
+		defer r.conn.unsent.Release(int64(limit))
 	}
 	m := messageOf(rec, r.namespace, int(limit))
 	p := m.SystemProperties

@@ -6,7 +6,7 @@
 // a queue of another broker the client gets a connection to that broker.
 //
 //	server transport     the port, with TLS and without
-//	listener limits      connections, and the memory that they share (quota)
+//	listener limits      connections, and the memory that they share
 //	call codec           reading a request and writing a response within those limits
 //	client link          one client and its connections to brokers
 //	credentials          the identity of a caller

@@ -33,15 +33,15 @@ func (r *receiving) patience(ctx context.Context) (context.Context, context.Canc
 // awaitRoom blocks while the connection has too many bytes of messages under way. Messages that were popped for it
 // meanwhile could only go back.
 func (r *receiving) awaitRoom(ctx context.Context) *v2.Status {
-	if !r.conn.popped.take(smallBatchBytes, grantedBytes) {
+	if !r.conn.popped.Take(smallBatchBytes, grantedBytes) {
 		ctx, cancel := r.patience(ctx)
 		defer cancel()
-		if !r.conn.popped.await(ctx, smallBatchBytes, grantedBytes) {
+		if !r.conn.popped.Await(ctx.Done(), smallBatchBytes, grantedBytes) {
 			return statusOf(nil, errNoRoom)
 		}
 		r.setPollTime(time.Until(r.end))
 	}
-	r.conn.popped.release(smallBatchBytes)
+	r.conn.popped.Release(smallBatchBytes)
 	return nil
 }
 
@@ -82,7 +82,7 @@ func (r *receiving) fetchLarge(ctx context.Context, bytes int64) (*protocol.Comm
 	case <-waiting.Done():
 		return nil, errNoRoom
 	}
-	if !r.conn.popped.await(waiting, bytes, 0) {
+	if !r.conn.popped.Await(waiting.Done(), bytes, 0) {
 		return nil, errNoRoom
 	}
 	return r.wait(ctx, 0, bytes)
@@ -116,7 +116,7 @@ const (
 func (r *receiving) wait(ctx context.Context, poll time.Duration, reserved int64) (*protocol.Command, error) {
 	l, err := r.c.link(ctx, r.addr)
 	if err != nil {
-		r.conn.popped.release(reserved)
+		r.conn.popped.Release(reserved)
 		return nil, fmt.Errorf("%w: %w", errNotAsked, err)
 	}
 	req := r.request(poll, max(reserved, smallBatchBytes))
@@ -134,12 +134,12 @@ func (r *receiving) wait(ctx context.Context, poll time.Duration, reserved int64
 		}
 		// The client has gone. Without this, its messages would stay invisible until their time is over.
 		if resp != nil && resp.Code == int32(protocol.ResponseSuccess) {
-			r.conn.popped.release(int64(len(resp.Body)))
+			r.conn.popped.Release(int64(len(resp.Body)))
 			r.giveBack(resp)
 		}
 	}
 	if err := l.Start(call); err != nil {
-		r.conn.popped.release(reserved)
+		r.conn.popped.Release(reserved)
 		return nil, err
 	}
 
@@ -181,8 +181,8 @@ func (r *receiving) keep(call *remoting.Call, reserved int64) (*protocol.Command
 
 	switch {
 	case reserved > 0:
-		r.conn.popped.add(size - reserved)
-	case size > 0 && !r.conn.popped.take(size, grantedBytes):
+		r.conn.popped.Add(size - reserved)
+	case size > 0 && !r.conn.popped.Take(size, grantedBytes):
 		r.giveBack(resp)
 		return nil, errNoRoom
 	}

@@ -6,6 +6,9 @@ import (
 	"time"
 
 	"google.golang.org/grpc/peer"
+
+	"rmq/internal/host"
+	"rmq/internal/memory"
 )
 
 // Limits that do not depend on the memory.
@@ -32,63 +35,69 @@ const (
 
 // limits are the quotas of the port. They follow from the memory of the broker.
 type limits struct {
-	conns   quota // shared by addresses; the others are shared by connections
-	clients quota // ids
-	calls   quota // unary ones
-	streams quota // receives and telemetry. They last, and must leave room for the calls that acknowledge.
+	budget *memory.Budget
 
-	reading  quota // bytes of requests that are read or served
-	queued   quota // bytes that have arrived of requests which wait for that
-	unpacked quota // bytes of compressed bodies that are being stored, after unpacking
-	popped   quota // bytes of messages that are being delivered
-	unsent   quota // bytes of encoded responses that the client has not read
+	conns   *memory.Quota // shared by addresses; the others are shared by connections
+	clients *memory.Quota // ids
+	calls   *memory.Quota // unary ones
+	streams *memory.Quota // receives and telemetry. They last, and must leave room for the calls that acknowledge.
+
+	// Remoting takes from these two as well.
+	reading *memory.Quota // bytes of requests that are read or served
+	popped  *memory.Quota // bytes of messages that are being delivered
+
+	queued   *memory.Quota // bytes that have arrived of requests which wait, or go to the spool
+	unpacked *memory.Quota // bytes of compressed bodies that are being stored, after unpacking
+	unsent   *memory.Quota // the same for those being delivered, and all encoded responses that the client has not read
 }
 
-// set derives the limits from the bytes of memory that the process may use.
-func (l *limits) set(memory int64) {
-	// A client costs a connection, its streams, and two ends of a link to the broker.
+// newLimits derives the limits from a broker's budget, and the bytes of memory that its process may use.
+func newLimits(b *memory.Budget, total int64) limits {
+	// A client may cost a connection, its streams, and two ends of a link to the broker.
 	const clientBytes = 128 << 10
 	const mostClients = 200_000
-	clients := min(memory/clientBytes, mostClients)
-	l.conns.limit = clients
-	l.clients.limit = clients
-	l.calls.limit = 2 * clients
-	l.streams.limit = 2 * clients
-
-	// A message is copied up to four times on its way between the socket and the log.
-	bytes := min(memory/16, maxRequestBytes)
-	l.reading.limit = bytes
-	l.queued.limit = bytes
-	l.unpacked.limit = bytes
-	l.popped.limit = bytes
-	l.unsent.limit = bytes
+	clients := min(total/clientBytes, mostClients)
+	return limits{
+		budget:   b,
+		conns:    memory.NewQuota(clients),
+		clients:  memory.NewQuota(clients),
+		calls:    memory.NewQuota(2 * clients),
+		streams:  memory.NewQuota(2 * clients),
+		reading:  b.In,
+		popped:   b.Out,
+		queued:   b.Windows,
+		unpacked: b.Unpacked,
+		unsent:   b.Encoded,
+	}
 }
 
 // connection is a TCP connection of the port, with its shares of the limits.
 type connection struct {
-	tcp *net.TCPConn
+	tcp    *net.TCPConn
+	socket memory.Socket
 
-	clients, calls, streams   share
-	reading, queued, unpacked share
-	popped, unsent            share
+	clients, calls, streams   memory.Holder
+	reading, queued, unpacked memory.Holder
+	popped, unsent            memory.Holder
 
 	// The sweep's: when the client last read some of its responses, and unsent.returned at that time.
 	read     time.Time
 	readUpTo int64
+	acked    int64 // bytes, by the kernel
 }
 
 // connection returns the state of a new connection.
 func (l *limits) connection(tcp *net.TCPConn) *connection {
 	return &connection{
 		tcp:      tcp,
-		clients:  share{q: &l.clients},
-		calls:    share{q: &l.calls},
-		streams:  share{q: &l.streams},
-		reading:  share{q: &l.reading},
-		queued:   share{q: &l.queued},
-		unpacked: share{q: &l.unpacked},
-		popped:   share{q: &l.popped},
-		unsent:   share{q: &l.unsent},
+		clients:  l.clients.Holder(),
+		calls:    l.calls.Holder(),
+		streams:  l.streams.Holder(),
+		reading:  l.reading.Holder(),
+		queued:   l.queued.Holder(),
+		unpacked: l.unpacked.Holder(),
+		popped:   l.popped.Holder(),
+		unsent:   l.unsent.Holder(),
 		read:     time.Now(),
 	}
 }
@@ -103,12 +112,20 @@ func (s *Server) connectionOf(ctx context.Context) *connection {
 	return s.limits.connection(nil) // a call from within the process
 }
 
-// stalled reports whether the client has read none of its responses for slowTime. Only the sweep calls it.
-func (c *connection) stalled(now time.Time) bool {
-	unsent, returned := c.unsent.state()
+// stalled reports whether the client has read none of its responses for longer than patience. Only the sweep calls it.
+func (c *connection) stalled(now time.Time, patience time.Duration) bool {
+	unsent, returned := c.unsent.State()
 	if unsent == 0 || returned != c.readUpTo {
 		c.read = now
 		c.readUpTo = returned
+		return false
 	}
-	return now.Sub(c.read) > slowTime
+	// A large response may take long. Pings move fewer bytes than this.
+	const progress = 4 << 10
+	acked := host.Acknowledged(c.tcp)
+	if acked-c.acked >= progress {
+		c.read = now
+	}
+	c.acked = acked
+	return now.Sub(c.read) > patience
 }

@@ -19,53 +19,21 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"rmq/internal/lab/labtest"
+	"rmq/internal/memory"
 	"rmq/proxy/v2"
 	"rmq/remoting/protocol"
 )
 
-// setLimit changes the limit of a quota of a running server.
-func (q *quota) setLimit(n int64) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.limit = n
-}
-
-func (q *quota) inUse() int64 {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.used
-}
-
-func (q *quota) awaitUse(t *testing.T, n int64) {
+func awaitUse(t *testing.T, q *memory.Quota, n int64) {
 	t.Helper()
-	labtest.Eventually(t, eventually, fmt.Sprint("the quota has ", n, " in use"), func() bool { return q.inUse() == n })
-}
-
-// Proves that one holder gets half of a quota at most, that the rest stays for others, and that a release wakes a waiter.
-func TestQuota(t *testing.T) {
-	q := &quota{limit: 100}
-	greedy, other, late := &share{q: q}, &share{q: q}, &share{q: q}
-	for greedy.take(10, 0) {
-	}
-	require.EqualValues(t, 50, q.inUse())
-	require.True(t, other.take(50, 0))
-	require.False(t, late.take(1, 0))
-	require.True(t, late.take(1, 1), "what every holder is granted")
-	late.release(1)
-
-	got := make(chan bool)
-	go func() { got <- late.await(t.Context(), 30, 0) }()
-	greedy.end()
-	require.True(t, <-got)
-	greedy.release(10)
-	require.EqualValues(t, 80, q.inUse(), "a holder that has ended counts no more")
+	labtest.Eventually(t, eventually, fmt.Sprint("the quota has ", n, " in use"), func() bool { return q.Used() == n })
 }
 
 // Proves that a large request is not read without credentials, nor beyond its limit.
 func TestLargeRequestIsNotRead(t *testing.T) {
 	t.Parallel()
 	r := newPlace(t, withUsers...).start(t)
-	r.s.limits.reading.setLimit(0)
+	r.s.limits.reading.Resize(0)
 	for want, c := range map[v2.Code]struct {
 		u    *user
 		size int
@@ -80,7 +48,7 @@ func TestLargeRequestIsNotRead(t *testing.T) {
 	r.s.port.mu.Lock()
 	defer r.s.port.mu.Unlock()
 	for _, c := range r.s.port.conns {
-		used, returned := c.reading.state()
+		used, returned := c.reading.State()
 		require.Zero(t, used+returned)
 	}
 }
@@ -91,9 +59,9 @@ func TestLargeRequestsTakeTurns(t *testing.T) {
 	t.Parallel()
 	r := newPlace(t).start(t)
 	limits := &r.s.limits
-	limits.queued.setLimit(4 * streamWindow)
-	others := &share{q: &limits.reading}
-	others.add(limits.reading.limit)
+	limits.queued.Resize(4 * streamWindow)
+	others := new(limits.reading.Holder())
+	others.Add(limits.reading.Limit())
 
 	u := r.user(t, "p1")
 	large := strings.Repeat("x", 1<<20)
@@ -101,16 +69,16 @@ func TestLargeRequestsTakeTurns(t *testing.T) {
 	for range 2 {
 		sends.Go(func() { u.send(note("t", "1", large)) })
 	}
-	limits.queued.awaitUse(t, 2*streamWindow)
+	awaitUse(t, limits.queued, 2*streamWindow)
 	resp, err := u.SendMessage(u.ctx, &v2.SendMessageRequest{Messages: []*v2.Message{note("t", "1", large)}})
 	require.NoError(t, err)
 	require.Equal(t, v2.Code_TOO_MANY_REQUESTS, resp.Status.Code)
 	u.send(note("t", "2", "small"))
 
-	others.end()
+	others.End()
 	sends.Wait()
-	limits.reading.awaitUse(t, 0)
-	limits.queued.awaitUse(t, 0)
+	awaitUse(t, limits.reading, 0)
+	awaitUse(t, limits.queued, 0)
 }
 
 // Proves that one connection gets neither all streams nor all client ids, that it can still acknowledge, and that both are freed.
@@ -118,8 +86,8 @@ func TestStreamsAndClientsAreBounded(t *testing.T) {
 	t.Parallel()
 	r := newPlace(t).start(t)
 	limits := &r.s.limits
-	limits.streams.setLimit(20)
-	limits.clients.setLimit(4)
+	limits.streams.Resize(20)
+	limits.clients.Resize(4)
 
 	greedy := r.user(t, "c1")
 	ctx, cancel := context.WithCancel(greedy.ctx)
@@ -144,9 +112,9 @@ func TestStreamsAndClientsAreBounded(t *testing.T) {
 	require.Len(t, r.user(t, "other").all("g", "t", 1, nil), 1)
 
 	cancel()
-	limits.streams.awaitUse(t, 0)
+	awaitUse(t, limits.streams, 0)
 	r.s.sweep(time.Now().Add(time.Hour))
-	require.Zero(t, limits.clients.inUse())
+	require.Zero(t, limits.clients.Used())
 }
 
 // Proves that a consumer which does not read gets no more than its share of messages, that the rest goes to others without a counted
@@ -155,7 +123,7 @@ func TestConsumerThatDoesNotRead(t *testing.T) {
 	t.Parallel()
 	r := newPlace(t).start(t)
 	limits := &r.s.limits
-	limits.popped.setLimit(3 << 20)
+	limits.popped.Resize(3 << 20)
 	require.NoError(t, r.b.Topics.Put(t.Context(), protocol.NewTopicConfig("t", 1)))
 	slow := r.user(t, "slow", grpc.WithStaticStreamWindowSize(streamWindow))
 	const n = 6
@@ -165,12 +133,12 @@ func TestConsumerThatDoesNotRead(t *testing.T) {
 		})
 		require.NoError(t, err)
 	}
-	limits.streams.awaitUse(t, n)
+	awaitUse(t, limits.streams, n)
 
 	u := r.user(t, "c1")
 	large := strings.Repeat("x", 1<<20)
 	u.send(note("t", "0", large))
-	labtest.Eventually(t, eventually, "the slow client has a message", func() bool { return limits.unsent.inUse() >= 1<<20 })
+	labtest.Eventually(t, eventually, "the slow client has a message", func() bool { return limits.unsent.Used() >= 1<<20 })
 	for i := 1; i < n; i++ {
 		u.send(note("t", fmt.Sprint(i), large))
 	}
@@ -180,9 +148,9 @@ func TestConsumerThatDoesNotRead(t *testing.T) {
 
 	labtest.Eventually(t, eventually, "the slow connection is closed", func() bool {
 		r.s.port.sweep(time.Now().Add(2 * slowTime))
-		return limits.unsent.inUse() == 0
+		return limits.unsent.Used() == 0
 	})
-	limits.popped.awaitUse(t, 0)
+	awaitUse(t, limits.popped, 0)
 	require.Equal(t, "0", r.user(t, "c2").all("g", "t", 1, nil)[0].SystemProperties.MessageId)
 }
 
@@ -211,24 +179,24 @@ func TestStopAnswersCalls(t *testing.T) {
 	u := r.user(t, "c1")
 	u.send(note("idle", "1", "a"))
 	u.all("g", "idle", 1, nil)
-	others := &share{q: &s.limits.reading}
-	others.add(s.limits.reading.limit)
+	others := new(s.limits.reading.Holder())
+	others.Add(s.limits.reading.Limit())
 
 	var calls sync.WaitGroup
 	calls.Go(func() { u.send(note("t", "1", strings.Repeat("x", 1<<20))) })
-	s.limits.queued.awaitUse(t, streamWindow)
-	s.limits.streams.awaitUse(t, 0)
+	awaitUse(t, s.limits.queued, streamWindow)
+	awaitUse(t, s.limits.streams, 0)
 	calls.Go(func() {
 		_, st := u.receive("g", "idle", pollTime, nil)
 		require.Equal(t, v2.Code_MESSAGE_NOT_FOUND, st.Code)
 	})
-	s.limits.streams.awaitUse(t, 1)
+	awaitUse(t, s.limits.streams, 1)
 	calls.Go(func() {
 		labtest.Eventually(t, eventually, "the port is closed", func() bool {
 			conn, err := net.Dial("tcp", s.Addr().String())
 			return err != nil || conn.Close() != nil
 		})
-		others.end()
+		others.End()
 	})
 	r.stop(t)
 	calls.Wait()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rmq/internal/host"
+	"rmq/internal/memory"
 )
 
 // listener keeps the state of each connection, and closes new ones beyond the limits. It does not wrap connections to
@@ -16,8 +17,8 @@ type listener struct {
 	s *Server
 
 	mu    sync.Mutex
-	conns map[net.Conn]*connection // closed ones count until the next sweep
-	hosts map[netip.Addr]*share    // of limits.conns
+	conns map[net.Conn]*connection      // closed ones count until the next sweep
+	hosts map[netip.Addr]*memory.Holder // of limits.conns
 }
 
 // Accept implements net.Listener.
@@ -51,23 +52,28 @@ func (l *listener) admit(tcp *net.TCPConn) (why string) {
 	if err := host.CheckDescriptor(tcp); err != nil {
 		return err.Error()
 	}
+	if err := l.s.limits.budget.Lacks(memory.Full, "further clients"); err != nil {
+		return err.Error()
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	from := hostOf(tcp)
 	conns := l.hosts[from]
 	if conns == nil {
-		conns = &share{q: &l.s.limits.conns}
+		conns = new(l.s.limits.conns.Holder())
 	}
-	open, _ := conns.state()
+	open, _ := conns.State()
 	if limit := l.s.broker.Config().MaxConns; limit > 0 && open >= int64(limit) {
 		return "its address has as many as maxConnectionsPerAddress allows"
 	}
-	if !conns.take(1, 0) {
+	if !conns.Take(1, 0) {
 		return "its address has as many as the memory of the broker allows: raise memoryLimit"
 	}
 	l.hosts[from] = conns
-	l.conns[tcp] = l.s.limits.connection(tcp)
+	c := l.s.limits.connection(tcp)
+	c.socket = l.s.limits.budget.Open(tcp)
+	l.conns[tcp] = c
 	return ""
 }
 
@@ -82,30 +88,37 @@ func (l *listener) find(conn net.Conn) *connection {
 func (l *listener) sweep(now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	// gRPC has the responses, so they cannot go to the spool.
+	patience := slowTime
+	if limits := &l.s.limits; limits.popped.Contended() || limits.unsent.Contended() || limits.budget.Strained() {
+		patience = memory.Patience
+	}
 	for key, c := range l.conns {
-		if c.stalled(now) {
-			l.s.hangUpSlow(c, "reads no responses")
+		if c.stalled(now, patience) {
+			l.s.hangUpSlow(c, "reads no responses", patience)
 		}
+		c.socket.Fit()
 		if !isClosed(c.tcp) {
 			continue
 		}
 
 		// gRPC drops the responses of a closed connection without returning their buffers.
-		c.unsent.end()
+		c.unsent.End()
+		c.socket.Close()
 		delete(l.conns, key)
 		from := hostOf(c.tcp)
 		conns := l.hosts[from]
-		conns.release(1)
-		if open, _ := conns.state(); open == 0 {
+		conns.Release(1)
+		if open, _ := conns.State(); open == 0 {
 			delete(l.hosts, from)
 		}
 	}
 }
 
 // hangUpSlow closes a connection that keeps memory from others.
-func (s *Server) hangUpSlow(c *connection, what string) {
+func (s *Server) hangUpSlow(c *connection, what string, after time.Duration) {
 	if c.tcp.Close() == nil && s.told.Due("slow "+hostOf(c.tcp).String()) {
-		s.log.Warn("a gRPC connection was closed: its client "+what, "peer", c.tcp.RemoteAddr(), "for", slowTime)
+		s.log.Warn("a gRPC connection was closed: its client "+what, "peer", c.tcp.RemoteAddr(), "for", after)
 	}
 }
 

@@ -36,9 +36,9 @@ func TestLargeBatchWaitsForMemory(t *testing.T) {
 	plain.send(note("large", "1", large))
 	plain.send(note("small", "1", "a"))
 
-	popped := &r.s.limits.popped
-	others := &share{q: popped}
-	others.add(popped.limit - 1<<20)
+	popped := r.s.limits.popped
+	others := new(popped.Holder())
+	others.Add(popped.Limit() - 1<<20)
 	_, st := plain.receive("h", "large", 0, nil)
 	require.Equal(t, v2.Code_TOO_MANY_REQUESTS, st.Code)
 	_, st = u.receive("g", "Chats", 0, asPush)
@@ -46,22 +46,20 @@ func TestLargeBatchWaitsForMemory(t *testing.T) {
 	plain.all("h", "small", 1, nil)
 
 	// A receive with time to wait gets its messages once there is memory.
-	others.release(1) // clears the channel of the earlier waits
+	others.Release(1) // clears the channel of the earlier waits
 	var freeing sync.WaitGroup
 	defer freeing.Wait()
 	freeing.Go(func() {
-		defer others.end()
+		defer others.End()
 		labtest.Eventually(t, eventually, "the receive waits for memory", func() bool {
-			popped.mu.Lock()
-			defer popped.mu.Unlock()
-			return popped.freed != nil
+			return popped.Contended()
 		})
 	})
 	for _, m := range append(plain.all("h", "large", 1, nil), u.all("g", "Chats", 1, asPush)...) {
 		require.Len(t, m.Body, len(large))
 		require.EqualValues(t, 1, m.SystemProperties.GetDeliveryAttempt())
 	}
-	popped.awaitUse(t, 0)
+	awaitUse(t, popped, 0)
 }
 
 // Proves that the large sends which the quotas have admitted all fit into the link of their client.
@@ -122,12 +120,12 @@ func TestPackedBatch(t *testing.T) {
 	require.Nil(t, r.s.check(m))
 	require.Len(t, m.Body, packed.Len(), "the check keeps nothing unpacked")
 
-	r.s.limits.unpacked.setLimit(size)
+	r.s.limits.unpacked.Resize(size)
 	u := r.user(t, "c1")
 	resp, err := u.SendMessage(u.ctx, &v2.SendMessageRequest{Messages: []*v2.Message{m, m, m}})
 	require.NoError(t, err)
 	require.Equal(t, v2.Code_OK, resp.Status.Code, resp.Status.Message)
-	require.Zero(t, r.s.limits.unpacked.inUse())
+	require.Zero(t, r.s.limits.unpacked.Used())
 	for _, got := range u.all("g", "t", 3, nil) {
 		require.Len(t, got.Body, size)
 	}
@@ -137,18 +135,18 @@ func TestPackedBatch(t *testing.T) {
 func TestLargeSettings(t *testing.T) {
 	t.Parallel()
 	r := newPlace(t).start(t)
-	clients := &r.s.limits.clients
-	clients.setLimit(20)
+	clients := r.s.limits.clients
+	clients.Resize(20)
 	u := r.user(t, "c1")
 	settings := producerOf("t")
 	settings.UserAgent = &v2.UA{Hostname: strings.Repeat("x", 4*settingsBytes)}
 	stream := u.announce(u.ctx, settings)
-	require.EqualValues(t, 5, clients.inUse())
+	require.EqualValues(t, 5, clients.Used())
 
 	settings.UserAgent.Hostname = strings.Repeat("x", 20*settingsBytes)
 	require.NoError(t, stream.Send(&v2.TelemetryCommand{Command: &v2.TelemetryCommand_Settings{Settings: settings}}))
 	_, err := stream.Recv()
 	require.ErrorContains(t, err, "raise memoryLimit")
 	r.s.sweep(time.Now().Add(time.Hour))
-	require.Zero(t, clients.inUse())
+	require.Zero(t, clients.Used())
 }

@@ -119,10 +119,10 @@ func (s *Server) sendChecked(
 			return &v2.SendResultEntry{Status: no}, r
 		}
 		memory := &s.connectionOf(ctx).unpacked
-		if !memory.await(ctx, size, grantedBytes) {
+		if !memory.Await(ctx.Done(), size, grantedBytes) {
 			return &v2.SendResultEntry{Status: statusOf(nil, context.Cause(ctx))}, r
 		}
-		defer memory.release(size)
+		defer memory.Release(size)
 
 		plain := bytes.NewBuffer(make([]byte, 0, size+bytes.MinRead))
 		_, _ = unpack(plain, m.Body, size) // it has just succeeded

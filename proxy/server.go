@@ -18,6 +18,7 @@ import (
 
 	"rmq/broker"
 	"rmq/internal/host"
+	"rmq/internal/memory"
 	"rmq/internal/run"
 	v2 "rmq/proxy/v2"
 	"rmq/remoting"
@@ -143,12 +144,12 @@ func newServer(ctx context.Context, b *broker.Broker, l net.Listener, log *slog.
 		log:     log,
 		clients: map[clientKey]*client{},
 	}
-	s.limits.set(b.Memory())
+	s.limits = newLimits(b.Budget(), b.Memory())
 	s.port = &listener{
 		Listener: l,
 		s:        s,
 		conns:    map[net.Conn]*connection{},
-		hosts:    map[netip.Addr]*share{},
+		hosts:    map[netip.Addr]*memory.Holder{},
 	}
 	s.routes.of = map[string]*route{}
 	s.routes.leaders = map[string]string{}
@@ -159,7 +160,7 @@ func newServer(ctx context.Context, b *broker.Broker, l net.Listener, log *slog.
 		TLS:     encrypted,
 		Logger:  log,
 		// The quotas bound the sends of a client, and make them wait. Its link must not reject what they have admitted.
-		MaxUnsentBytes: s.limits.reading.limit + s.limits.unpacked.limit + protocol.MaxFrameBytes,
+		MaxUnsentBytes: s.limits.reading.Limit() + s.limits.unpacked.Limit() + protocol.MaxFrameBytes,
 	})
 	if err != nil {
 		return nil, err

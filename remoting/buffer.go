@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// readBytes is the size of a reader's borrowed buffer, and the smallest size of an outbox.
+	// readBytes is the size of a reader's borrowed buffer.
 	readBytes = 64 << 10
 	// idleBytes is the most that a reader keeps of a cut frame while it waits for the rest.
 	idleBytes = 4 << 10
@@ -21,7 +21,8 @@ const (
 type inbox struct {
 	b          []byte // base, big's memory, or that of one frame if own is set
 	own        bool
-	start, end int // b[start:end] is not yet served
+	lent       bool // big holds a frame from the spool
+	start, end int  // b[start:end] is not yet served
 	req        protocol.Command
 	base       []byte  // readBytes long
 	big        *[]byte // borrowed for a frame that does not fit into base; else nil
@@ -47,7 +48,7 @@ func (in *inbox) compact() {
 	}
 	in.end = copy(in.b, in.b[in.start:in.end])
 	in.start = 0
-	if in.big != nil && in.end <= len(in.base)/2 {
+	if in.big != nil && (in.end <= len(in.base)/2 || in.lent) {
 		copy(in.base, in.b[:in.end])
 		in.shrink()
 	}
@@ -57,8 +58,13 @@ func (in *inbox) compact() {
 func (in *inbox) shrink() {
 	if in.big != nil {
 		buffers.Put(in.big)
+		// The last command would keep the buffer alive.
+		clear(in.req.Ext[:cap(in.req.Ext)])
+		in.req.Body = nil
+		in.req.Remark = nil
 	}
 	in.b, in.big, in.own = in.base, nil, false
+	in.lent = false
 }
 
 // isolate moves the frame of n bytes that has begun to arrive into memory that its caller may keep.
@@ -69,13 +75,12 @@ func (in *inbox) isolate(n int) {
 	in.b, in.own = b, true
 }
 
-// grow makes room for a frame of n bytes. It multiplies the room for the bytes that have already arrived by at most
-// factor: a length word alone must not cost memory. Each step copies those bytes.
-func (in *inbox) grow(n, factor int) {
+// grow makes room for n bytes, and copies those that have arrived.
+func (in *inbox) grow(n int) {
 	if n <= len(in.b) {
 		return
 	}
-	big := buffers.Get(min(n, factor*len(in.b)))
+	big := buffers.Get(n)
 	b := (*big)[:cap(*big)]
 	copy(b, in.b[:in.end])
 	in.shrink()
@@ -95,6 +100,10 @@ type outbox struct {
 	buf      []byte
 	payloads []placed
 	borrowed borrowed // the last of them, in EndBorrowed
+	bytes    int64    // with those of the payloads
+
+	charge charge
+	stowed chan struct{} // in a backlog: closed when [Conn.stow] has ended
 
 	// The writer's progress.
 	started bool // spread has run
@@ -111,7 +120,8 @@ type placed struct {
 }
 
 var outboxes = sync.Pool{New: func() any {
-	return &outbox{buf: make([]byte, 0, readBytes)}
+	// Thousands of connections may get a small response at once. The buffers in steady use soon have the size that they need.
+	return &outbox{buf: make([]byte, 0, idleBytes)}
 }}
 
 // keepOutBytes is the largest buffer that an outbox takes back to the pool.
@@ -121,6 +131,21 @@ func getOutbox() *outbox { return outboxes.Get().(*outbox) }
 
 // release releases the payloads that were not written, and returns all memory to its pools.
 func (o *outbox) release() {
+	o.dropPayloads()
+	o.charge.end()
+	o.bytes = 0
+	o.stowed = nil
+	o.started = false
+
+	if cap(o.buf) > keepOutBytes {
+		return
+	}
+	o.buf = o.buf[:0]
+	outboxes.Put(o)
+}
+
+// dropPayloads leaves only buf, as if nothing were written.
+func (o *outbox) dropPayloads() {
 	for i := range o.payloads {
 		if p := o.payloads[i].payload; p != nil {
 			p.Release()
@@ -138,11 +163,4 @@ func (o *outbox) release() {
 	o.extra = o.extra[:0]
 	o.sent = 0
 	o.done = 0
-	o.started = false
-
-	if cap(o.buf) > keepOutBytes {
-		return
-	}
-	o.buf = o.buf[:0]
-	outboxes.Put(o)
 }

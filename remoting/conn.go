@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"rmq/auth"
+	"rmq/internal/memory"
 	"rmq/remoting/protocol"
 )
 
@@ -55,17 +56,23 @@ type Conn struct {
 	in    *inbox // the reader's; nil while it waits
 	full  bool   // the reader's: it filled the inbox and has not flushed
 	keeps bool   // the reader's: the last response was large and its caller has kept it, as with pulls
-	small []byte // at most idleBytes: a cut frame while the reader waits
+	small []byte // at most idleBytes: a cut frame while the reader waits; in a pause, all that is not served
 
-	unsent  atomic.Int64 // bytes queued and not with the kernel
-	counted atomic.Int64 // of them, what the endpoint's count has
-	active  atomic.Int64 // when bytes moved last, coarse clock
-	reading atomic.Int64 // bytes of a large frame that is being read, as counted by the endpoint
-	entered atomic.Int64 // when it got the memory for that, coarse clock
-	waiting atomic.Bool  // the reader waits for unsent to fall
-	parked  atomic.Bool  // the reader has stopped for good
-	done    chan struct{}
-	stats   counters
+	upload *upload       // the reader's; nil unless a frame arrives in the spool
+	kept   int64         // the reader's: the quota of its inbox
+	tcp    *net.TCPConn  // nil for other kinds
+	socket memory.Socket // the sweeper's
+
+	unsent    atomic.Int64 // bytes queued and not with the kernel
+	crowded   atomic.Int32 // outboxes that wait for the peer beyond the quota
+	overdrawn atomic.Bool  // one of them is in memory all the same
+	active    atomic.Int64 // when bytes moved last, coarse clock
+	lent      atomic.Int64 // the quota of an inbox with a frame from the spool
+	entered   atomic.Int64 // when it got the memory for that, coarse clock
+	waiting   atomic.Bool  // the reader waits for unsent to fall
+	parked    atomic.Bool  // the reader has stopped for good
+	done      chan struct{}
+	stats     counters
 
 	home      *account                // of its address; nil at a client
 	account   atomic.Pointer[account] // the one that its requests are charged to
@@ -75,13 +82,15 @@ type Conn struct {
 	signer    *auth.Signer // of requests; nil: they go unsigned
 	eased     sync.Cond    // unsent fell, or the connection closed
 	calls     callTable
-	out       *outbox // waits for a writer; nil when empty
-	partial   *outbox // a writer could not finish it; waits for a goroutine that may block
-	writing   bool    // a goroutine has the writer's role
-	serving   bool    // the reader will flush when it has served what it read
-	inFlusher bool    // it is in the flusher's queue
-	stopping  bool    // no more reading
-	leaving   bool    // the server is about to close: no more requests
+	out       *outbox   // waits for a writer; nil when empty
+	partial   *outbox   // a writer could not finish it; waits for a goroutine that may block
+	backlog   []*outbox // come before out, while slow is set
+	slow      bool      // a server's writer waits for the peer
+	writing   bool      // a goroutine has the writer's role
+	serving   bool      // the reader will flush when it has served what it read
+	inFlusher bool      // it is in the flusher's queue
+	stopping  bool      // no more reading
+	leaving   bool      // the server is about to close: no more requests
 	closed    bool
 	cause     error
 
@@ -116,6 +125,7 @@ func newConn(ep *endpoint, nc net.Conn, listener string) (*Conn, error) {
 		if err != nil {
 			return nil, fmt.Errorf("set up connection with %s: %w", c.remote, err)
 		}
+		c.tcp = tcp
 		c.tr = s
 		c.line = s
 		// On a port that offers TLS nothing may be sent before the first byte shows whether to use it. Taking the
@@ -195,7 +205,7 @@ func (c *Conn) Received() int64 { return c.stats.bytesIn.Load() }
 
 // Full reports whether the peer reads too slowly for the queued bytes. The connection then reads no requests until it
 // has caught up, and callers that answer outside Serve should delay long answers. Safe for concurrent use.
-func (c *Conn) Full() bool { return c.unsent.Load() > c.limit() }
+func (c *Conn) Full() bool { return c.unsent.Load() > c.limit() || c.crowded.Load() > 0 }
 
 // Begin returns the buffer of frames to be sent, for one or several whole frames to be appended to, and locks the
 // connection until End or EndPayload. In between the caller encodes and does nothing else.

@@ -25,8 +25,9 @@
 //	handler errors panics        the interface to the program; errors; panics of a handler
 //	conn calls payload borrowed  the API of a connection: answers, requests, bodies that are not copied
 //	reader writer buffer         incoming frames; who writes when; borrowed memory
-//	account forwarded turns      limits by address and user; memory for large frames, in turns
-//	spare                        connections for nodes and tools when descriptors are short
+//	upload backlog               the bytes of slow clients: in the quota, or else in the spool
+//	account forwarded            limits by address and user
+//	spare                        connections for nodes and tools when descriptors or memory are short
 //	socket_linux sealed_linux    TCP by its descriptor, and the same with TLS
 //	readloop_linux hangup_linux  one read for each request; the ends of connections that this would miss
 //	stream socket_plain tls      any net.Conn; TCP on other systems and with the build tag plain; the handshake
@@ -42,9 +43,9 @@
 // An idle connection owns its goroutine, its descriptor and at most 4 KiB. The memory of a peer that sends grows with
 // what it has sent, not with what it announces, up to one frame.
 //
-// At a server, over MaxUnsentBytes of answers, or over 256 KiB while all connections together have more than
-// MaxUnsentAll, the connection reads no further requests until half are gone. It is closed after SlowTimeout above
-// MaxUnsentBytes, or at once at four times as much and a frame.
+// At a server, over MaxUnsentBytes of answers, or while some of them wait beyond the quota of all connections, the
+// connection reads no further requests until half are gone. It is closed after SlowTimeout above MaxUnsentBytes, or at
+// once at four times as much and a frame.
 //
 // Nothing is timed per call or per read: one clock goroutine ticks for the endpoint, ends calls whose time is up, and
 // closes connections on which nothing moved for IdleTimeout. The same clock enforces [ClientLimits], from counters

@@ -10,6 +10,7 @@ import (
 
 	"rmq/auth"
 	"rmq/internal/certs"
+	"rmq/internal/memory"
 	"rmq/internal/run"
 )
 
@@ -52,15 +53,15 @@ type Stats struct {
 
 // limits are the options that servers and clients share.
 type limits struct {
-	maxFrame     int
-	maxUnsent    int64
-	maxUnsentAll int64 // 0: no limit
-	idleTimeout  time.Duration
-	slowTimeout  time.Duration
-	callTimeout  time.Duration
-	tick         time.Duration
-	holdReaders  bool       // too much unsent stops reading; true at servers, false at clients
-	port         certs.Port // of a server
+	maxFrame    int
+	maxUnsent   int64
+	memory      *memory.Budget // nil at a client
+	idleTimeout time.Duration
+	slowTimeout time.Duration
+	callTimeout time.Duration
+	tick        time.Duration
+	holdReaders bool       // too much unsent stops reading; true at servers, false at clients
+	port        certs.Port // of a server
 }
 
 // endpoint is the common part of servers and clients: the connections, and the goroutines that serve them all. It owns
@@ -79,11 +80,8 @@ type endpoint struct {
 	// time.
 	waiters sync.Pool
 
-	epoch  time.Time
-	clock  atomic.Int64 // since epoch, in ns, as of the last tick
-	unsent atomic.Int64 // of all connections with more than flushBytes
-
-	reading turns // memory for large frames that connections are reading
+	epoch time.Time
+	clock atomic.Int64 // since epoch, in ns, as of the last tick
 
 	panics      atomic.Int64 // requests that have panicked
 	panicLogged atomic.Int64 // when one was last logged, since epoch
@@ -129,6 +127,9 @@ func (e *endpoint) add(c *Conn) error {
 			return err
 		}
 	}
+	if c.tcp != nil && e.memory != nil {
+		c.socket = e.memory.Open(c.tcp)
+	}
 	c.index = len(e.conns)
 	e.conns = append(e.conns, c)
 	if c.spare != nil {
@@ -149,6 +150,7 @@ func (e *endpoint) forget(c *Conn) {
 	e.conns = e.conns[:last]
 	c.stats.addTo(&e.past)
 	e.dropSpare(c)
+	c.socket.Close()
 	if c.home != nil {
 		e.dismiss(c)
 	}
@@ -206,18 +208,19 @@ func (c *Conn) sweep(now int64) {
 	// Below the limit any progress is enough. Above it the peer has slowTimeout to get below.
 	case unsent == 0, unsent <= c.ep.maxUnsent && sent != c.stuckAt:
 		c.stuckSince = now
-	case now-c.stuckSince >= int64(c.ep.slowTimeout):
+	case now-c.stuckSince >= int64(c.ep.slowTimeout), sent == c.stuckAt && now-c.stuckSince >= int64(memory.Patience) && c.harms():
 		c.ep.log.Warn("connection closed: the client does not read its responses",
 			"peer", c.remote, "unsent", unsent)
 		c.fail(ErrSlowPeer)
 	}
 	c.stuckAt = sent
 
-	if c.ep.reading.waiting.Load() == 0 {
+	c.socket.Fit()
+	if c.ep.memory == nil || !c.ep.memory.In.Contended() {
 		c.alone = now
 	}
 	// Some bytes now and then are not enough: a few connections could keep all others from sending large requests.
-	if c.reading.Load() != 0 {
+	if c.lent.Load() != 0 {
 		blocksSince := max(c.entered.Load(), c.alone)
 		if now-blocksSince >= int64(c.ep.slowTimeout) {
 			c.ep.log.Warn("connection closed: a large request came too slowly while others waited", "peer", c.remote)
@@ -228,6 +231,12 @@ func (c *Conn) sweep(now int64) {
 	if now-c.active.Load() >= int64(c.ep.idleTimeout) {
 		c.fail(ErrIdle)
 	}
+}
+
+// harms reports whether the unread responses of c hold memory that others need.
+func (c *Conn) harms() bool {
+	m := c.ep.memory
+	return m != nil && !c.inProcess && (m.Strained() || c.overdrawn.Load() && m.Out.Contended())
 }
 
 // close ends all connections and waits for their goroutines.

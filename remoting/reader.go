@@ -79,6 +79,9 @@ func (c *Conn) readEnded(err error) error {
 func (c *Conn) serveRead() error {
 	full := c.in.end == len(c.in.b) && !c.in.own
 	err := c.serve()
+	if !full && c.ep.holdReaders {
+		c.unborrow() // the handler may wait for its store, on thousands of connections
+	}
 	c.ep.handler.Drained(c)
 	// After a full inbox more bytes have most likely arrived. Skip one flush, never two in a row, so that their
 	// answers leave with these.
@@ -109,11 +112,13 @@ func (c *Conn) stopped() bool {
 
 // serve works off the whole frames of the inbox.
 func (c *Conn) serve() error {
-	c.mu.Lock()
-	c.serving = true
-	c.mu.Unlock()
+	c.resume()
+	if c.upload != nil {
+		if err := c.spoolUpload(); err != nil || c.upload != nil {
+			return err
+		}
+	}
 
-	in := c.in
 	// Counted in locals, so that a batch of frames costs three atomic additions.
 	var requests, refused, responses int64
 	defer func() {
@@ -123,10 +128,11 @@ func (c *Conn) serve() error {
 	}()
 
 	for {
+		in := c.in
 		b := in.unserved()
 		if len(b) < 4 {
 			in.compact()
-			c.leave(in)
+			c.returnInbox()
 			return nil
 		}
 		n := int(int32(binary.BigEndian.Uint32(b)))
@@ -146,25 +152,8 @@ func (c *Conn) serve() error {
 			}
 		}
 
-		// The frame is incomplete. The buffer grows only when it is full, and a large one has to wait for its turn.
 		if len(b) < 4+n {
-			in.compact()
-			c.leave(in)
-			if c.keeps && !in.own && minOwnBytes <= 4+n && 4+n <= maxOwnBytes {
-				in.isolate(4 + n)
-			}
-			if in.end == len(in.b) {
-				if in.big == nil && !c.enter(4+n) {
-					return io.ErrClosedPipe
-				}
-				in.grow(4+n, c.growth())
-			}
-			// If others wait for memory, read no further than the end of this frame: then it is their turn.
-			roomBeyond := in.big != nil && 4+n < len(in.b)
-			if roomBeyond && c.ep.reading.waiting.Load() > 0 {
-				in.b = in.b[:4+n]
-			}
-			return nil
+			return c.awaitRest(4 + n)
 		}
 
 		frame := b[4 : 4+n : 4+n]
@@ -177,7 +166,7 @@ func (c *Conn) serve() error {
 			responses++
 			c.answered(&in.req)
 		case c.spare != nil && !c.spare.serves(&in.req, c.ep.clock.Load()):
-			return c.rejectSpare()
+			return c.rejectUse(&in.req)
 		case !c.withinRate(&in.req):
 			refused++
 			c.refuse(&in.req)
@@ -187,7 +176,7 @@ func (c *Conn) serve() error {
 		}
 
 		// Answers normally leave together after the last frame. Write earlier if many have gathered.
-		if c.unsent.Load() > flushBytes {
+		if c.unsent.Load() > flushBytes || c.crowded.Load() > 0 {
 			if err := c.relieve(); err != nil {
 				return err
 			}
@@ -208,64 +197,46 @@ func (c *Conn) growth() int {
 // the broker refuses a message with too many, and gives the reason.
 const maxHeaderBytes = 4 << 20
 
-// enter waits until there is memory for a frame of n bytes that is larger than a reader's buffer. It returns false if
-// the connection has closed meanwhile.
-func (c *Conn) enter(n int) bool {
-	if c.ep.reading.limit == 0 {
-		return true
-	}
-	if w := c.ep.reading.ask(int64(n)); w != nil {
-		c.ep.handler.Drained(c) // as in relieve
-		c.rest()
-		select {
-		case <-w.ready:
-		case <-c.done:
-			c.ep.reading.giveUp(w)
-			return false
-		}
-		c.mu.Lock()
-		c.serving = true
-		c.mu.Unlock()
-	}
-	now := c.ep.clock.Load()
-	c.active.Store(now) // the wait was not the peer's fault
-	c.entered.Store(now)
-	c.reading.Store(int64(n))
-	return true
-}
-
-// leave returns the memory of a large frame once the inbox no longer contains one. in may be nil.
-func (c *Conn) leave(in *inbox) {
-	if n := c.reading.Load(); n != 0 && (in == nil || in.big == nil) {
-		c.reading.Store(0)
-		c.ep.reading.give(n)
-	}
-}
-
 // relieve sends what the frames served so far have produced, and, at a server, waits while there is too much of it.
 func (c *Conn) relieve() error {
 	c.flush()
 	if !c.ep.holdReaders || !c.Full() {
 		return nil
 	}
-
-	// The wait may be long. First pass on the requests that the handler has gathered, and stop serving, so that frames
-	// that others queue here meanwhile get a writer.
-	c.ep.handler.Drained(c)
-	c.rest()
+	c.pause()
+	defer c.resume()
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.waiting.Store(true)
-	for !c.closed && c.unsent.Load() > c.limit()/2 {
+	for !c.closed && !c.caughtUp() {
 		c.eased.Wait()
 	}
 	c.waiting.Store(false)
-	c.serving = true
 	if c.closed {
 		return io.ErrClosedPipe
 	}
 	return nil
+}
+
+// pause prepares a long wait in serve. It passes on the requests that the handler has gathered, gives the frames that others
+// queue meanwhile a writer, and keeps no more of the inbox than is in it.
+func (c *Conn) pause() {
+	c.ep.handler.Drained(c)
+	c.rest()
+	if in := c.in; in.big == nil && !in.own {
+		c.small = append(c.small[:0], in.unserved()...)
+		c.in = nil
+		in.release()
+	}
+}
+
+// resume begins to serve, or ends a pause.
+func (c *Conn) resume() {
+	c.borrow()
+	c.mu.Lock()
+	c.serving = true
+	c.mu.Unlock()
 }
 
 // idle is called by the transport before it waits for bytes.
@@ -282,6 +253,9 @@ func (c *Conn) borrow() *inbox {
 		c.in = inboxes.Get().(*inbox)
 		c.in.end = copy(c.in.b, c.small)
 		c.small = c.small[:0]
+		if cap(c.small) > idleBytes {
+			c.small = nil
+		}
 	}
 	return c.in
 }
@@ -330,10 +304,10 @@ func (c *Conn) finish() {
 		c.in.release()
 		c.in = nil
 	}
-	c.leave(nil)
+	c.endUpload()
 
 	failAll(calls, c.closedError())
 	c.ep.forget(c)
-	c.settle()
+	c.unsent.Store(settled)
 	c.ep.handler.Closed(c, cause)
 }

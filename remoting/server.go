@@ -15,6 +15,7 @@ import (
 
 	"rmq/internal/certs"
 	"rmq/internal/host"
+	"rmq/internal/memory"
 	"rmq/remoting/protocol"
 )
 
@@ -25,13 +26,16 @@ type ServerOptions struct {
 
 	MaxFrameBytes  int           // largest frame, its length word included; 16 MiB, which is also the most
 	MaxUnsentBytes int64         // per connection, then it stops reading; 16 MiB
-	MaxUnsentAll   int64         // of all connections, then each stops reading at 256 KiB; 64 MiB
-	MaxReading     int64         // of all requests above 64 KiB that are being read, then others wait; 64 MiB
+	MaxUnsentAll   int64         // of all connections; one whose bytes exceed half of it stops reading; 64 MiB
+	MaxReading     int64         // of all requests that have arrived in part, then others wait; 64 MiB
 	IdleTimeout    time.Duration // without a byte in either direction the connection is closed; 120 s
 	SlowTimeout    time.Duration // likewise if the peer reads none of the queued bytes, or too few; 30 s
 	CallTimeout    time.Duration // of calls to clients that name none; 3 s
 	Tick           time.Duration // the precision of those times; 250 ms
 	Logger         *slog.Logger
+
+	// Memory takes the place of MaxUnsentAll and MaxReading, for a server that shares it with others. A broker sets it.
+	Memory *memory.Budget
 
 	TLS        *tls.Config // for connections that begin with a TLS handshake, on the same port; nil: they are refused
 	RequireTLS bool        // connections without TLS are refused before a request is read
@@ -106,17 +110,16 @@ func NewServer(ctx context.Context, o ServerOptions) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{ep: endpoint{handler: o.Handler, log: o.Logger, limits: limits{
-		maxFrame:     o.MaxFrameBytes,
-		maxUnsent:    o.MaxUnsentBytes,
-		maxUnsentAll: o.MaxUnsentAll,
-		idleTimeout:  o.IdleTimeout,
-		slowTimeout:  o.SlowTimeout,
-		callTimeout:  o.CallTimeout,
-		tick:         o.Tick,
-		holdReaders:  true,
-		port:         certs.Port{Config: o.TLS, Required: o.RequireTLS},
+		maxFrame:    o.MaxFrameBytes,
+		maxUnsent:   o.MaxUnsentBytes,
+		memory:      cmp.Or(o.Memory, &memory.Budget{In: memory.NewFlow(o.MaxReading, nil), Out: memory.NewFlow(o.MaxUnsentAll, nil)}),
+		idleTimeout: o.IdleTimeout,
+		slowTimeout: o.SlowTimeout,
+		callTimeout: o.CallTimeout,
+		tick:        o.Tick,
+		holdReaders: true,
+		port:        certs.Port{Config: o.TLS, Required: o.RequireTLS},
 	}}}
-	s.ep.reading.limit = o.MaxReading
 	s.ep.start(ctx, o.Name)
 	return s, nil
 }
@@ -174,6 +177,10 @@ func (s *Server) accept(ctx context.Context, l net.Listener, name string) {
 
 func (s *Server) serve(nc net.Conn, listener string) {
 	places, err := host.SpareDescriptors(nc)
+	if err == nil {
+		places = sparesWithoutMemory
+		err = s.ep.memory.Lacks(memory.Full, "further clients")
+	}
 	switch {
 	case err == nil:
 		err = s.ServeConn(nc, listener)

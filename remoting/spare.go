@@ -6,12 +6,15 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"rmq/internal/memory"
 	"rmq/remoting/protocol"
 )
 
-// A server that has no descriptors for clients must still be reached by other nodes and by its operator. They use the
+// A server that has no descriptors or no memory for clients must still be reached by other nodes and by its operator. They use the
 // same port, and only their requests set them apart. So a few spare connections are accepted from the reserve. One is
 // closed when it begins to produce or consume, or when a newer one needs its place.
+
+const sparesWithoutMemory = 32
 
 // spare is the state of such a connection.
 type spare struct {
@@ -55,6 +58,15 @@ func (s *spare) serves(req *protocol.Command, now int64) bool {
 		return req.GetString(protocol.ExtForwardedFor) != ""
 	}
 	return true
+}
+
+// rejectUse ends a spare connection that has begun to produce or consume. If memory is short, the client is told so first.
+func (c *Conn) rejectUse(req *protocol.Command) error {
+	if errors.As(c.spare.shortage, new(*memory.LackError)) {
+		c.Reply(req, protocol.NewResponse(req, protocol.ResponseSystemBusy, "[OVERLOAD]"+c.spare.shortage.Error()))
+		c.rest()
+	}
+	return c.rejectSpare()
 }
 
 // rejectSpare counts and logs the end of a spare connection, and returns the cause to close it with.

@@ -19,7 +19,11 @@ const (
 
 // outbox returns the buffer in which frames are queued. c.mu is held.
 func (c *Conn) outbox() *outbox {
-	if c.out == nil {
+	switch {
+	case c.out != nil:
+	case c.slow:
+		c.out = &outbox{} // one from the pool may be large, and this one will wait
+	default:
 		c.out = getOutbox()
 	}
 	return c.out
@@ -27,8 +31,14 @@ func (c *Conn) outbox() *outbox {
 
 // queued counts n bytes more in the outbox. c.mu is held.
 func (c *Conn) queued(n int) {
-	if !c.closed {
-		c.report(c.unsent.Add(int64(n)))
+	if c.closed {
+		return
+	}
+	c.unsent.Add(int64(n))
+	o := c.out
+	o.bytes += int64(n)
+	if o.bytes > smallOutbox && c.ep.memory != nil {
+		o.charge.lend(c.ep.memory.Out, o.bytes)
 	}
 }
 
@@ -40,6 +50,9 @@ func (c *Conn) kick() {
 		c.mu.Unlock()
 		o.release()
 		return
+	}
+	if c.slow && c.out.bytes > smallOutbox {
+		c.shelve()
 	}
 	wake := !c.writing && !c.serving && !c.inFlusher
 	if wake {
@@ -145,69 +158,35 @@ func (c *Conn) flushed() {
 	c.flushLocked()
 }
 
-// writeSlowly has the writer's role and waits for the peer until nothing is queued.
-func (c *Conn) writeSlowly(o *outbox) {
-	for {
-		_, err := c.tr.write(o, true)
-		o.release()
-		if err != nil {
-			c.fail(err)
-		}
-		c.mu.Lock()
-		if c.out == nil || c.closed {
-			c.writing = false
-			c.mu.Unlock()
-			return
-		}
-		o = c.out
-		c.out = nil
-		c.mu.Unlock()
-	}
-}
-
-// crowdedBytes limits the unsent bytes of a connection while all connections together have too many.
-const crowdedBytes = 256 << 10
-
-// limit returns how much may be unsent before the connection reads no more.
-func (c *Conn) limit() int64 {
-	if all := c.ep.maxUnsentAll; all > 0 && c.ep.unsent.Load() > all {
-		return min(c.ep.maxUnsent, crowdedBytes)
-	}
-	return c.ep.maxUnsent
-}
-
 // settled is the value of Conn.unsent after the connection has ended. It is so far below zero that late additions
 // leave it negative.
 const settled = math.MinInt64 / 2
-
-// report updates the endpoint's count of unsent bytes. Connections with few bytes count as zero: they are not worth a
-// write to a shared cache line.
-func (c *Conn) report(unsent int64) {
-	if unsent <= flushBytes {
-		if c.counted.Load() == 0 {
-			return
-		}
-		unsent = 0
-	}
-	c.ep.unsent.Add(unsent - c.counted.Swap(unsent))
-	if unsent > 0 && c.unsent.Load() < 0 {
-		c.ep.unsent.Add(-c.counted.Swap(0)) // settled meanwhile
-	}
-}
-
-// settle removes the unsent bytes of a closed connection from the endpoint's count.
-func (c *Conn) settle() {
-	c.unsent.Store(settled)
-	c.report(settled)
-}
 
 // wrote counts n bytes that are with the kernel.
 func (c *Conn) wrote(n int) {
 	c.stats.bytesOut.Add(int64(n))
 	c.active.Store(c.ep.clock.Load())
-	left := c.unsent.Add(-int64(n))
-	c.report(left)
-	if left <= c.limit()/2 && c.waiting.Load() {
+	c.unsent.Add(-int64(n))
+	c.ease()
+}
+
+// limit returns how much may be unsent before the connection reads no more. A reader can produce responses faster than they are
+// stowed, so it is low while the quota is used up.
+func (c *Conn) limit() int64 {
+	if m := c.ep.memory; m != nil && c.unsent.Load() > flushBytes && m.Out.Room() == 0 {
+		return min(c.ep.maxUnsent, 2*flushBytes)
+	}
+	return c.ep.maxUnsent
+}
+
+// caughtUp reports whether a reader that waits for its peer may go on.
+func (c *Conn) caughtUp() bool {
+	return c.unsent.Load() <= c.limit()/2 && c.crowded.Load() == 0
+}
+
+// ease wakes such a reader.
+func (c *Conn) ease() {
+	if c.waiting.Load() && c.caughtUp() {
 		c.mu.Lock()
 		c.eased.Broadcast()
 		c.mu.Unlock()

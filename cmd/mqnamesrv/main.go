@@ -26,6 +26,7 @@ import (
 	"rmq/internal/config"
 	"rmq/internal/daemon"
 	"rmq/internal/daemon/keyhelp"
+	"rmq/internal/memory"
 	"rmq/internal/version"
 	"rmq/namesrv"
 )
@@ -136,9 +137,7 @@ func run(
 ) (*process.Running, error) {
 	// A name server allocates little, so it gains little from letting the heap grow between collections.
 	debug.SetGCPercent(50)
-	if limit, ok := daemon.CgroupMemory(os.DirFS("/")); ok {
-		debug.SetMemoryLimit(limit / 10 * 9)
-	}
+	memory.Govern(0)
 
 	encrypted, err := settings.Get().ConsoleTLSAs(settings.Get().TLSClientConfig, log.Logger)
 	if err != nil {

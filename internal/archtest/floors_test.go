@@ -21,7 +21,7 @@ var floors = map[string]int{
 	"rmq/internal/witness": -1, "rmq/internal/binenc": -1, "rmq/internal/buffers": -1, "rmq/internal/ieee": -1, "rmq/internal/vfs": -1, "rmq/internal/run": -1, "rmq/internal/watermark": -1, "rmq/internal/config": -1, "rmq/internal/diskstats": -1, "rmq/internal/version": -1, "rmq/internal/sharedkey": -1,
 	"rmq/internal/sendtime": -1, "rmq/internal/sendtime/storeevents": 3,
 	"rmq/internal/evidence": -1, "rmq/internal/background": -1, "rmq/internal/gather": 0, "rmq/internal/attribute": -1, "rmq/internal/quota": 0, "rmq/internal/attribute/unused": 3,
-	"rmq/internal/health": -1, "rmq/internal/columns": -1, "rmq/internal/verdict": -1, "rmq/internal/texttable": -1, "rmq/internal/page": 0, "rmq/internal/borrow": 0,
+	"rmq/internal/health": -1, "rmq/internal/columns": -1, "rmq/internal/verdict": -1, "rmq/internal/texttable": -1, "rmq/internal/page": 0, "rmq/internal/borrow": 0, "rmq/internal/memory": 0,
 	"rmq/internal/holdup": -1, "rmq/internal/retire": -1, "rmq/internal/withheld": -1, "rmq/message": 0, "rmq/engine/format": 0, "rmq/remoting/protocol": 0, "rmq/filter": 0,
 	"rmq/internal/objectstore": 0, "rmq/internal/bakfile": 0, "rmq/internal/topicdirs": 0, "rmq/internal/certs": 0, "rmq/internal/daemon": 1, "rmq/internal/vfs/powercut": 0,
 	"rmq/engine/mappedfile": 1, "rmq/internal/resume": 1, "rmq/auth": 1, "rmq/internal/factor": 1, "rmq/internal/factor/brokerkeys": 6,
@@ -47,7 +47,7 @@ var floors = map[string]int{
 // before it. A package that is not listed comes after them all: it needs a place once another one imports it. None can
 // hold the Broker, which imports them.
 var brokerOrder = strings.Fields(`
-	reject names fair shardmap stats conf resend revive node metrics rpc longpoll feature
+	reject names fair shardmap stats conf resend revive node metrics rpc longpoll feature budget
 	tables metadata register clients clocks delay pull receive produce progress reconfig tiering storage slave admin monitor convert restore`)
 
 // engineOrder is the same for engine/internal, so that no part can know the Store.

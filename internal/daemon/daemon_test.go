@@ -14,7 +14,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/fstest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -243,32 +242,6 @@ func TestHTTP(t *testing.T) {
 	require.NoError(t, err)
 	require.NotEqual(t, h.URL(), other.URL())
 	require.NoError(t, errors.Join(h.Shutdown(t.Context()), other.Shutdown(t.Context())))
-}
-
-// Proves that the limit of a control group is found, of either version, the lowest of those above it
-// included.
-func TestCgroupMemory(t *testing.T) {
-	for name, c := range map[string]struct {
-		files map[string]string
-		want  int64
-	}{
-		"none":        {nil, 0},
-		"no limit":    {map[string]string{"proc/self/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "max\n"}, 0},
-		"version 2":   {map[string]string{"proc/self/cgroup": "0::/a/b\n", "sys/fs/cgroup/a/b/memory.max": "268435456\n"}, 256 << 20},
-		"above":       {map[string]string{"proc/self/cgroup": "0::/a/b\n", "sys/fs/cgroup/a/b/memory.max": "268435456\n", "sys/fs/cgroup/a/memory.max": "1048576\n"}, 1 << 20},
-		"container":   {map[string]string{"proc/self/cgroup": "0::/../x\n", "sys/fs/cgroup/memory.max": "4096\n"}, 4096},
-		"version 1":   {map[string]string{"proc/self/cgroup": "5:cpu,memory:/d\n", "sys/fs/cgroup/memory/d/memory.limit_in_bytes": "8192\n"}, 8192},
-		"v1 no limit": {map[string]string{"proc/self/cgroup": "5:memory:/\n", "sys/fs/cgroup/memory/memory.limit_in_bytes": "9223372036854771712\n"}, 0},
-		"other":       {map[string]string{"proc/self/cgroup": "broken\n4:cpu:/\n"}, 0},
-	} {
-		fsys := fstest.MapFS{}
-		for path, text := range c.files {
-			fsys[path] = &fstest.MapFile{Data: []byte(text)}
-		}
-		got, ok := CgroupMemory(fsys)
-		require.Equal(t, c.want, got, name)
-		require.Equal(t, c.want != 0, ok, name)
-	}
 }
 
 // Proves which texts are an address to listen on.

@@ -22,6 +22,8 @@ const (
 	NameServerMissing Kind = "name-server-missing"
 	DescriptorsLow    Kind = "descriptors-low"
 	ConnectionsFull   Kind = "connections-full"
+	MemoryLow         Kind = "memory-low"
+	MemoryFull        Kind = "memory-full"
 	SettingsDiffer    Kind = "settings-differ"
 	AccessControlOff  Kind = "access-control-off"
 )
@@ -164,6 +166,17 @@ var kinds = map[Kind]traits{
 		severity: Critical,
 		effect:   "new clients are rejected; connected ones are served",
 		action:   "raise the limit (ulimit -n), or stop the client that leaks connections",
+	},
+	MemoryLow: {
+		severity: Warning,
+		patience: 5 * time.Second,
+		effect:   "new topics, groups, lite topics and clients will soon be rejected",
+		action:   "raise the memory limit and restart the broker, or stop the consumers that do not acknowledge",
+	},
+	MemoryFull: {
+		severity: Critical,
+		effect:   "new topics, groups and lite topics are rejected, and soon new clients; stored messages are safe",
+		action:   "raise the memory limit and restart the broker, or stop the consumers that do not acknowledge",
 	},
 	SettingsDiffer: {
 		severity: Warning,

@@ -9,5 +9,6 @@
 //	process_*      signals, children, and whether a process runs
 //	machine_*      memory, boot id and clocks
 //	monotonic      the origin of the monotonic clock
+//	socket_*       the unsent and the acknowledged bytes of a connection
 //	sleep_*        sleeps that end on time
 package host

@@ -17,6 +17,7 @@ import (
 
 	"rmq/auth"
 	"rmq/broker"
+	"rmq/internal/memory"
 	"rmq/internal/version"
 	"rmq/namesrv"
 	"rmq/remoting/protocol"
@@ -35,6 +36,7 @@ func TestReference(t *testing.T) {
 		"keys.md":       keysPage(t, shown),
 		"metrics.md":    metricsPage(t),
 		"conditions.md": conditionsPage(t),
+		"limits.md":     limitsPage(t),
 	} {
 		path := filepath.Join("../../docs/reference", name)
 		if *update {
@@ -260,6 +262,36 @@ func requestsPage(t *testing.T, shown map[string]*evidence) string {
 		"Any other code gets the response REQUEST_CODE_NOT_SUPPORTED (3).\n\n")
 	table(&b, []string{"Code", "Served by", "Needs", "Request", "State", "Shown by, or why not"}, requestRows(t, shown))
 	return b.String()
+}
+
+// limitsPage returns the page with the table of shares as the code has it. The rest is written by hand.
+func limitsPage(t *testing.T) string {
+	t.Helper()
+	const begin, end = "<!-- shares: written by make generate -->\n", "<!-- end of shares -->"
+	page, err := os.ReadFile("../../docs/reference/limits.md")
+	require.NoError(t, err)
+	before, rest, _ := strings.Cut(string(page), begin)
+	_, after, found := strings.Cut(rest, end)
+	require.True(t, found)
+
+	var rows [][]string
+	for _, s := range slices.Concat(memory.Shares, memory.OfState) {
+		name := "`" + s.Name + "`"
+		if slices.Contains(memory.OfState, s) {
+			name = "of `state`: " + name
+		}
+		size := func(limit int64) string {
+			return strconv.FormatInt(min(limit/memory.Parts*s.Parts, cmp.Or(s.Most, limit))>>20, 10)
+		}
+		most := ""
+		if s.Most > 0 {
+			most = strconv.FormatInt(s.Most>>20, 10)
+		}
+		rows = append(rows, []string{name, fmt.Sprint(s.Parts, "/", memory.Parts), size(256 << 20), size(1 << 30), most, s.Holds, s.Beyond})
+	}
+	var b strings.Builder
+	table(&b, []string{"Share", "Part", "Of 256", "Of 1,024", "At most", "Holds", "Beyond it"}, rows)
+	return before + begin + "\n" + b.String() + "\n" + end + after
 }
 
 func metricsPage(t *testing.T) string {

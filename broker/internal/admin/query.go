@@ -135,7 +135,9 @@ func (svc *Service) record(x *rpc.Exchange, pos int64, topic string) (full bool,
 		}
 	}
 
-	if len(x.Resp.Body)+r.Bytes > rpc.MaxBodyBytes {
+	// Several workers may build such a response at once.
+	most := min(rpc.MaxBodyBytes, svc.Memory.Out.Limit()/8)
+	if len(x.Resp.Body) > 0 && int64(len(x.Resp.Body)+r.Bytes) > most || r.Bytes > rpc.MaxBodyBytes {
 		return true, nil
 	}
 	x.Resp.Body = r.AppendTo(x.Resp.Body)

@@ -16,6 +16,7 @@ import (
 	"rmq/engine"
 	"rmq/internal/config"
 	"rmq/internal/daemon"
+	"rmq/internal/memory"
 )
 
 // Config holds the settings of a broker.conf. Names in the tags are the Java property names. A Config that
@@ -653,15 +654,16 @@ func (c *Config) reviewAbsent(r *config.Review) {
 	}
 }
 
-// EngineOptions returns the options of the store. Under a memoryLimit the buffers of the engine take at most a quarter
-// of the limit. Unflushed bytes in the page cache take at most another quarter, or maxUnflushedBytes if that is lower.
+// EngineOptions returns the options of the store, within its shares of memoryLimit.
 func (c *Config) EngineOptions() engine.Options {
 	// The table of keys has rejected any name that does not parse.
 	flush, _ := engine.ParseFlushMode(c.FlushDiskType)
 	write, _ := engine.ParseWriteMode(c.WriteMode)
 	read, _ := engine.ParseReadMode(c.ReadMode)
 
-	o := engine.Options{
+	limit := memory.Limit(c.MemoryLimit)
+	unflushed := min(int64(c.MaxUnflushed), limit.Of(memory.Dirty))
+	return engine.Options{
 		Dir:              c.StoreDir(),
 		CommitLogDir:     c.StorePathCommitLog,
 		QueueDir:         c.StorePathConsumeQueue,
@@ -681,9 +683,10 @@ func (c *Config) EngineOptions() engine.Options {
 		Write:            write,
 		Read:             read,
 		CheckpointPeriod: c.CheckpointPeriod,
-		MaxUnflushed:     int64(c.MaxUnflushed),
-		MaxPending:       min(64<<20, int64(c.MaxUnflushed)),
-		TailCache:        16 << 20,
+		MaxUnflushed:     unflushed,
+		MaxPending:       min(limit.Of(memory.Unwritten), unflushed),
+		TailCache:        limit.Of(memory.Tail),
+		QueueCache:       limit.Of(memory.Entries),
 		ResetStoreTime:   c.ResetStoreTime,
 		Scrub: engine.ScrubOptions{
 			Enabled:        c.ScrubEnable,
@@ -702,11 +705,4 @@ func (c *Config) EngineOptions() engine.Options {
 			Pause:          c.DeleteFilesInterval,
 		},
 	}
-
-	if limit := int64(c.MemoryLimit); limit > 0 {
-		o.MaxUnflushed = min(o.MaxUnflushed, limit/4)
-		o.MaxPending = min(o.MaxPending, limit/8, o.MaxUnflushed)
-		o.TailCache = min(o.TailCache, limit/16)
-	}
-	return o
 }

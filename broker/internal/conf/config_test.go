@@ -118,7 +118,7 @@ deleteCommitLogFilesInterval=18
 		Dir: "/d", CommitLogDir: "/log", QueueDir: "/cq", IndexDir: "/ix", Cluster: "c", SegmentBytes: 64 << 20, QueueFileBytes: 2000,
 		MaxHashSlots: 7, MaxIndexEntries: 8, IndexDisabled: true, MaxMessageBytes: 9, Flush: engine.SyncFlush, FlushInterval: 10 * time.Millisecond,
 		FlushLeastPages: 1, FlushThorough: 12 * time.Millisecond, MessageDelay: "1s 2s", Write: engine.WriteMmap, Read: engine.ReadPread, MaxUnflushed: 100 << 20,
-		MaxPending: 64 << 20, TailCache: 16 << 20, CheckpointPeriod: 13 * time.Millisecond,
+		MaxPending: 64 << 20, TailCache: 16 << 20, QueueCache: 384 << 20, CheckpointPeriod: 13 * time.Millisecond,
 		Scrub: engine.ScrubOptions{Enabled: true},
 		Retention: engine.RetentionOptions{
 			ReservedHours: 14, DeleteWhen: "01;13", MaxUsedPercent: 15, ForcePercent: 36, WarnPercent: 37, ForceDisabled: true,
@@ -129,7 +129,7 @@ deleteCommitLogFilesInterval=18
 	s, _, err = onHost("memoryLimit=128M")
 	require.NoError(t, err)
 	o := s.Get().EngineOptions()
-	require.Equal(t, []int64{32 << 20, 16 << 20, 8 << 20}, []int64{o.MaxUnflushed, o.MaxPending, o.TailCache})
+	require.Equal(t, []int64{10 << 20, 4 << 20, 2 << 20}, []int64{o.MaxUnflushed, o.MaxPending, o.TailCache})
 }
 
 // Proves which layer covers which.
@@ -164,7 +164,7 @@ func TestConfigAsksHost(t *testing.T) {
 	require.Empty(t, notices)
 	require.NotEmpty(t, s.Get().BrokerName)
 	require.NotEmpty(t, s.Get().BrokerIP1)
-	require.Equal(t, min(runtime.NumCPU(), 4), s.Get().SendThreads)
+	require.Equal(t, min(runtime.GOMAXPROCS(0), 4), s.Get().SendThreads)
 }
 
 // Proves that every guide file loads, or is refused by the key that asks for what is not there.

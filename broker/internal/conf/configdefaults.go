@@ -11,7 +11,7 @@ import (
 
 // DefaultConfig returns the defaults, except for those that depend on the host. They are in the order of the fields.
 func DefaultConfig() Config {
-	cpus := runtime.NumCPU()
+	cpus := runtime.GOMAXPROCS(0) // it follows the CPU quota of a container
 	return Config{
 		Config: daemon.DefaultConfig(),
 

@@ -13,6 +13,7 @@ import (
 	"rmq/broker/timer"
 	"rmq/engine"
 	"rmq/engine/format"
+	"rmq/internal/memory"
 	"rmq/message"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -26,7 +27,9 @@ const rewriteShare = 2
 
 // newTimer makes the service that delivers timed messages.
 func (svc *Service) newTimer() (*timer.Service, error) {
+	const timerBytes = 40 // of a message in memory
 	s := timer.New(timer.Options{
+		Memory:    int(svc.Memory.Limit.Of(memory.Timers) / timerBytes),
 		Store:     timerStore{svc.Sound(), svc.Local(), svc.Store, &svc.epoch},
 		Read:      svc.Read,
 		Queue:     svc.meta.HomeOf,

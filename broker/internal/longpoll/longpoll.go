@@ -12,6 +12,9 @@ import (
 // maxPollMillis bounds the wait of any request, in milliseconds.
 const maxPollMillis = 10 * 60 * 1000
 
+// Granted requests of a connection may wait even while memory is full.
+const Granted = 16
+
 // Time returns for how long a request waits that asks for so many milliseconds.
 func Time(millis int64) time.Duration {
 	return time.Duration(min(millis, maxPollMillis)) * time.Millisecond

@@ -11,6 +11,7 @@ import (
 	"rmq/broker/internal/shardmap"
 	"rmq/broker/internal/stats"
 	"rmq/broker/internal/tables"
+	"rmq/internal/memory"
 	"rmq/remoting/protocol"
 )
 
@@ -22,6 +23,7 @@ type configTable[C any] struct {
 	clock  func() time.Time
 	state  func() int64 // returns the epoch that data versions carry
 	log    *slog.Logger
+	memory *memory.Budget   // may be nil
 	part   string           // the name of the table in its file
 	nameOf func(*C) *string // returns the name field of a configuration
 
@@ -42,6 +44,19 @@ type configRow[C any] struct {
 // TopicRow is a topic in its table.
 type TopicRow = configRow[protocol.TopicConfig]
 
+// roomFor returns an error if a configuration is new, and memory is short. kind is for its text.
+func (t *configTable[C]) roomFor(kind string, configs ...*C) error {
+	if t.memory == nil {
+		return nil
+	}
+	for _, c := range configs {
+		if name := *t.nameOf(c); t.Get(name) == nil {
+			return t.memory.Lacks(memory.Short, "the new "+kind+" "+name)
+		}
+	}
+	return nil
+}
+
 // begin initializes an empty table that is saved in a file of the MetaLog.
 func (t *configTable[C]) begin(
 	o *ManagerOptions,
@@ -53,6 +68,7 @@ func (t *configTable[C]) begin(
 	t.clock = o.Clock
 	t.state = o.StateVersion
 	t.log = o.Logger
+	t.memory = o.Memory
 	t.part = part
 	t.nameOf = nameOf
 	t.rows = shardmap.New[configRow[C]]()

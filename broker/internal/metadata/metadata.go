@@ -17,6 +17,7 @@ import (
 	"rmq/broker/internal/tables"
 	"rmq/broker/tablelog"
 	"rmq/engine"
+	"rmq/internal/memory"
 	"rmq/internal/quota"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -110,6 +111,7 @@ func (svc *Service) applyGroups(text []byte, whole bool) error {
 // Options connects a manager to this broker.
 func (svc *Service) Options() *ManagerOptions {
 	o := Alone(&svc.Settings, svc.tables, svc.Clock)
+	o.Memory = svc.Memory
 	o.StateVersion = svc.StateVersion
 	o.Leads = svc.Leads
 	o.Logger = svc.Log
@@ -150,6 +152,7 @@ type ManagerOptions struct {
 	StateVersion func() int64 // the epoch that data versions carry
 	Leads        func() bool  // whether this node, not another, changes the tables
 	Logger       *slog.Logger
+	Memory       *memory.Budget // nil: there is always enough
 }
 
 // Alone returns the options of a silent manager that always leads.

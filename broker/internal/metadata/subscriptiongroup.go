@@ -114,8 +114,8 @@ func (m *SubscriptionGroupManager) forbid(all forbiddenTable) {
 	m.forbidden.Store(&all)
 }
 
-// Find returns a group, and creates it if autoCreateSubscriptionGroup or its name allows that. Otherwise it returns
-// nil. It never blocks on the disk.
+// Find returns a group, and creates it if autoCreateSubscriptionGroup and memory, or its name, allow that. Otherwise it
+// returns nil. It never blocks on the disk.
 func (m *SubscriptionGroupManager) Find(group string) *protocol.SubscriptionGroupConfig {
 	return m.FindWith(group, nil)
 }
@@ -140,6 +140,9 @@ func (m *SubscriptionGroupManager) FindWith(
 	}
 	c := protocol.NewSubscriptionGroupConfig(group)
 	c.Attributes = attributes
+	if !names.IsSystemGroup(group) && m.roomFor("consumer group", c) != nil {
+		return nil
+	}
 	m.apply(c)
 	m.log.Info("consumer group created by a client", "group", group)
 	return m.Get(group)
@@ -166,6 +169,9 @@ func (m *SubscriptionGroupManager) Snapshot() (
 
 // Put adds or replaces groups, which must not be changed afterwards.
 func (m *SubscriptionGroupManager) Put(configs ...*protocol.SubscriptionGroupConfig) error {
+	if err := m.roomFor("consumer group", configs...); err != nil {
+		return err
+	}
 	for _, c := range configs {
 		m.change(c)
 	}

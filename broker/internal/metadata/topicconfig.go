@@ -261,6 +261,9 @@ func (m *TopicConfigManager) createOnSend(
 		return nil, false, fmt.Errorf("%w: %s, create it, or let %s allow it (autoCreateTopicEnable=true)",
 			ErrTopicNotExist, topic, defaultTopic)
 	}
+	if err := m.roomFor("topic", c); err != nil {
+		return nil, false, err
+	}
 	if err := m.prepare(c); err != nil {
 		return nil, false, err
 	}
@@ -401,6 +404,9 @@ func (m *TopicConfigManager) CreateDLQ(ctx context.Context, group string) (*prot
 
 // Put adds or replaces topics, which must not be changed afterwards. It skips topics that equal the existing ones.
 func (m *TopicConfigManager) Put(ctx context.Context, configs ...*protocol.TopicConfig) error {
+	if err := m.roomFor("topic", configs...); err != nil {
+		return err
+	}
 	m.creating.Lock()
 	if err := m.prepare(configs...); err != nil {
 		m.creating.Unlock()

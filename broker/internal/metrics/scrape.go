@@ -14,14 +14,16 @@ type Scrape struct {
 }
 
 var (
-	descs    []*prometheus.Desc                        // all metrics, for Describe
+	declared = map[*prometheus.Desc]declaration{}
 	withUnit = map[*prometheus.Desc]*prometheus.Desc{} // the second name of each metric from DescIn
 )
+
+type declaration struct{ name, help string }
 
 // Desc declares a metric.
 func Desc(name, help string, labels ...string) *prometheus.Desc {
 	d := prometheus.NewDesc(name, help, labels, nil)
-	descs = append(descs, d)
+	declared[d] = declaration{name, help}
 	return d
 }
 
@@ -77,7 +79,7 @@ func Age(now, stored int64) float64 {
 
 // DescribeAll sends the description of each declared metric.
 func DescribeAll(ch chan<- *prometheus.Desc) {
-	for _, d := range descs {
+	for d := range declared {
 		ch <- d
 	}
 }

@@ -10,4 +10,6 @@
 //		the interface of the store; what a store can do beyond it; its bucket; a bucket that it does not use
 //	nodelog damage draft
 //		reads and appends of the broker itself; reads past lost records; a message on its way into the log
+//	responses spool
+//		memory for the messages in a response; the files for the bytes of slow clients
 package node

@@ -17,6 +17,7 @@ import (
 	"rmq/internal/clockstep"
 	"rmq/internal/config"
 	"rmq/internal/host"
+	"rmq/internal/memory"
 	"rmq/internal/run"
 	"rmq/internal/sendtime"
 	"rmq/internal/steady"
@@ -47,6 +48,7 @@ type Node struct {
 	TLS        conf.Encryption
 	StoreHost  netip.AddrPort // the address in records and message ids
 	HostMemory int64          // bytes, see the function hostMemory
+	Memory     *memory.Budget
 	Stats      *stats.BrokerStats
 	Times      *sendtime.Recorder
 
@@ -86,7 +88,7 @@ func New(o Environment, log *slog.Logger, clock func() time.Time) *Node {
 	if o.Rebooted {
 		boot = ""
 	}
-	return &Node{
+	n := &Node{
 		Env:        o,
 		Log:        log,
 		Clock:      clock,
@@ -98,6 +100,8 @@ func New(o Environment, log *slog.Logger, clock func() time.Time) *Node {
 		Failed:     make(chan struct{}, 1),
 		roles:      roles{kick: make(chan struct{}, 1)},
 	}
+	n.Memory = memory.NewBudget(memory.Limit(o.MemoryLimit), n.spool("spool-in"), n.spool("spool-out"))
+	return n
 }
 
 // Configure gives the node its first settings. It resolves its address and reads its certificates.
@@ -229,8 +233,6 @@ func (n *Node) Advertised() string {
 // EngineOptions returns the configured options of the store, under the memory limit.
 func (n *Node) EngineOptions() engine.Options {
 	limited := *n.Conf()
-	if limited.MemoryLimit == 0 {
-		limited.MemoryLimit = config.Size(n.Env.MemoryLimit)
-	}
+	limited.MemoryLimit = config.Size(n.Memory.Limit)
 	return limited.EngineOptions()
 }

@@ -21,6 +21,7 @@ import (
 	"rmq/broker/internal/rpc"
 	"rmq/broker/transaction"
 	"rmq/engine"
+	"rmq/internal/memory"
 	"rmq/internal/run"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -141,7 +142,7 @@ func (svc *Service) Load() error {
 	svc.BrokerProps = message.AppendProperty(svc.BrokerProps, names.PropTrace, strconv.FormatBool(c.TraceOn))
 	svc.region = []byte(c.RegionID)
 	svc.traceOff = !c.TraceOn
-	svc.MaxSendBytes = svc.EngineOptions().MaxPending
+	svc.MaxSendBytes = min(svc.Memory.Limit.Of(memory.Storing), int64(c.MaxUnflushed))
 
 	// prepareTransaction refuses a delay, so it must see the message before the other two move it to their own topics.
 	svc.Transforms = []sendTransform{svc.prepareTransaction, svc.toTimer, svc.delayLevels(svc.delay.Delays())}
@@ -172,7 +173,10 @@ func (svc *Service) SetMaster(master bool) { svc.Transact.SetMaster(master) }
 func (svc *Service) RoleChanged(st replication.Status) { svc.Forwarder.follow(st) }
 
 // Drained submits the sends that a connection has gathered. Called on its reader.
-func (svc *Service) Drained(c *rpc.Conn) { svc.Conns.Of(c).SubmitGathered() }
+func (svc *Service) Drained(c *rpc.Conn) {
+	svc.Conns.Of(c).send = protocol.SendHeader{} // it would keep the buffer of the request alive
+	svc.Conns.Of(c).SubmitGathered()
+}
 
 // Sweep answers the sends that have waited too long for the store.
 func (svc *Service) Sweep(now time.Time) {

@@ -197,6 +197,9 @@ func (svc *Service) ServeSend(cs *sendConn, req *protocol.Command) {
 
 	led := svc.TakesSends()
 	topic, no := svc.checkSend(cs, h)
+	if no == nil {
+		no = svc.tooLargeToStore(int64(len(req.Body)))
+	}
 	if cs.needsMoreRights(h, topic) {
 		cs.park(req)
 		return

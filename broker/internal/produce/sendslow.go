@@ -11,6 +11,7 @@ import (
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
+	"rmq/internal/memory"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -206,6 +207,8 @@ func (svc *Service) createTopic(h *protocol.SendHeader) (*protocol.TopicConfig, 
 	switch {
 	case errors.Is(err, metadata.ErrTopicNotExist):
 		return nil, noTopic(h.Topic)
+	case errors.As(err, new(*memory.LackError)):
+		return nil, reject.Of(err)
 	case topic == nil && err != nil:
 		return nil, reject.New(protocol.ResponseInvalidParameter, err.Error())
 	case err != nil:

@@ -73,6 +73,18 @@ func (svc *Service) tooMuchToStore(from *origin, n int64) *reject.Error {
 	return nil
 }
 
+// tooLargeToStore rejects a large send that would use up the reserve above the limit, which is for all low-rate producers.
+func (svc *Service) tooLargeToStore(size int64) *reject.Error {
+	limit := svc.MaxSendBytes
+	if size <= limit/16 {
+		return nil
+	}
+	if n := svc.SendBytes.Load(); n > limit/2 && n+size > limit {
+		return svc.overload(n)
+	}
+	return nil
+}
+
 // gather adds op to the sends that the reader submits together. They are of one client.
 func (cs *sendConn) gather(op *sendOp) {
 	if len(cs.ops) > 0 && cs.ops[0].from != op.from {

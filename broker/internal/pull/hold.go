@@ -8,6 +8,7 @@ import (
 	"rmq/broker/internal/longpoll"
 	"rmq/engine"
 	"rmq/internal/background"
+	"rmq/internal/memory"
 	"rmq/internal/quota"
 	"rmq/remoting/protocol"
 )
@@ -77,6 +78,23 @@ func (s *PullRequestHold) Len() int {
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
 	return s.n
+}
+
+// admit returns why a connection cannot have another held pull.
+func (s *PullRequestHold) admit(cs *pullConn) error {
+	if s.svc.Memory.Level() < memory.Full {
+		return nil
+	}
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
+	held := 0
+	for h := cs.held; h != nil && held < longpoll.Granted; h = h.older {
+		held++
+	}
+	if held < longpoll.Granted {
+		return nil
+	}
+	return s.svc.Memory.Lacks(memory.Full, "further waiting pulls")
 }
 
 // Hold holds a pull until deadline. It drops the pull if its connection has closed, and answers it at once after close.
@@ -375,8 +393,10 @@ func (h *heldPull) Run() {
 	// Read from memory if possible. Unlike the reader of a connection, this goroutine may then wait for a disk.
 	if !op.read(true) {
 		background.Yield()
-		op.read(false)
-	} else if op.Result.Count() > 0 {
+		op.readDisk()
+		return
+	}
+	if op.Result.Count() > 0 {
 		background.Foreground(op.began)
 	}
 	op.finish()

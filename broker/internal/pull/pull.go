@@ -12,12 +12,14 @@ import (
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/longpoll"
 	"rmq/broker/internal/names"
+	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
 	"rmq/engine"
 	"rmq/filter"
 	"rmq/internal/background"
 	"rmq/internal/evidence"
+	"rmq/internal/memory"
 	"rmq/internal/quota"
 	"rmq/message"
 	"rmq/remoting"
@@ -94,8 +96,10 @@ type PullOp struct {
 	screen   Screen
 	query    engine.ReadQuery
 	Result   engine.ReadResult
-	later    bool  // the client reads too slowly, and must repeat the pull
-	err      error // of the read; records before it are still in result
+	reading  memory.Reading // of a read from the disk, until the response is queued
+	starved  bool           // it runs where it may wait for that
+	later    bool           // the client reads too slowly, and must repeat the pull
+	err      error          // of the read; records before it are still in result
 	resp     protocol.PullResponse
 	ranges   []remoting.Range // the body of the answer, see gather
 	names    []byte           // scratch of note
@@ -117,6 +121,7 @@ func (svc *Service) newPullPool() sync.Pool {
 // hands it to the pull executor when they are not, and holds it when there are none yet.
 func (svc *Service) ServePull(cs *pullConn, req *protocol.Command) {
 	h := &cs.pull
+	defer func() { *h = protocol.PullHeader{} }() // it would keep the buffer of the request alive
 	if err := protocol.ParsePullHeader(req, h); err != nil {
 		no := reject.New(protocol.ResponseSystemError, err.Error())
 		svc.refusePull(cs, req, no, forbidNothing)
@@ -250,6 +255,9 @@ func (svc *Service) CheckConsumer(p *PullParams, group, topic []byte) (*reject.E
 		if err := names.ValidateGroup(string(group)); err != nil {
 			return reject.New(protocol.ResponseSubscriptionGroupNotExist, err.Error()), forbidNothing
 		}
+		if err := svc.Memory.Lacks(memory.Short, "the new consumer group "+string(group)); err != nil && svc.Conf().AutoCreateGroup {
+			return reject.Of(err), forbidNothing
+		}
 		remark := fmt.Sprintf("subscription group [%s] does not exist, see autoCreateSubscriptionGroup", group)
 		return reject.New(protocol.ResponseSubscriptionGroupNotExist, remark), forbidNothing
 	}
@@ -354,15 +362,21 @@ func (svc *Service) filterOfGroup(p *PullParams, h *protocol.PullHeader, g *clie
 	return nil, forbidNothing
 }
 
-// read looks for records. With inMemory it gives up, and returns false, if it would have to wait for a file.
+// read looks for records. With inMemory it gives up, and returns false, if it would have to wait for a file or for memory.
 func (op *PullOp) read(inMemory bool) bool {
 	svc := op.cs.svc
 
 	// Read nothing while the connection has too many unsent bytes. Requests that were queued before its reader stopped
 	// must not add to them without bound.
-	op.later = op.cs.Wire.Full()
-	if op.later {
+	if op.later = svc.Backlogged(op.cs.Wire); op.later {
 		return true
+	}
+	room := op.reading.Room
+	if room == 0 {
+		room = svc.Memory.ResponseRoom()
+	}
+	if inMemory && room == 0 {
+		return false
 	}
 
 	c := svc.Conf()
@@ -384,7 +398,7 @@ func (op *PullOp) read(inMemory bool) bool {
 		QueueID:  op.queueID,
 		Offset:   op.offset,
 		MaxCount: max(min(int(op.count), count), 1),
-		MaxBytes: min(bytes, maxPullBytes),
+		MaxBytes: min(bytes, maxPullBytes, max(room, 1)),
 		InMemory: inMemory,
 		Borrow:   true,
 	}
@@ -460,9 +474,37 @@ func (op *PullOp) Run() {
 	} else {
 		background.Yield() // the consumer is behind
 	}
+	op.readDisk()
+}
+
+// readDisk reads and responds, or leaves that to a worker that may wait for memory.
+func (op *PullOp) readDisk() {
+	svc := op.cs.svc
+	switch {
+	case svc.Backlogged(op.cs.Wire):
+		op.again(unread)
+		return
+	case op.family() == rpc.FamilyCold: // the bucket has buffers of its own, and may take long
+	case op.starved:
+		op.reading = svc.AwaitRead(op.cs.Wire)
+	default:
+		var ok bool
+		if op.reading, ok = svc.BeginRead(op.cs.Wire, op.next); !ok {
+			op.starved = true
+			svc.mux.Executors[rpc.FamilyCold].Offer(op)
+			return
+		}
+	}
 	op.read(false)
 	op.finish()
 }
+
+// next yields the first message that the pull would get.
+func (op *PullOp) next(yield func(node.Queued) bool) {
+	yield(node.Queued{Topic: op.Topic.TopicName, Queue: op.queueID, Offset: op.offset})
+}
+
+const unread = "responses wait to be read on this connection: ask again"
 
 // pullPanicked answers a pull whose goroutine has panicked with p.
 func (cs *pullConn) pullPanicked(opaque int32, ser protocol.Serialize, p any) {
@@ -485,7 +527,7 @@ const ToLeaderHold = 500 * time.Millisecond
 func (op *PullOp) finish() {
 	svc := op.cs.svc
 	if op.later {
-		op.again("responses wait to be read on this connection: ask again")
+		op.again(unread)
 		return
 	}
 	if op.outdated() {
@@ -536,6 +578,10 @@ func (op *PullOp) finish() {
 	leaderSuggested := beyond || suggest == protocol.MasterID
 	toLeader := notFound && leaderSuggested && svc.LeaderAnswers()
 	if notFound && op.suspend > 0 {
+		if err := svc.Holds.admit(op.cs); err != nil {
+			op.Refuse(err.Error())
+			return
+		}
 		if toLeader {
 			op.suspend = min(op.suspend, ToLeaderHold)
 		}
@@ -715,6 +761,9 @@ func (op *PullOp) end(code protocol.ResponseCode, remark string) {
 // send answers with the records, and sees to the release of op.
 func (op *PullOp) send(r *engine.ReadResult) {
 	c := op.cs.Wire
+	reading := op.reading // op may be released at any time from here on
+	op.reading = memory.Reading{}
+	defer reading.End()
 	if !r.Borrowed() {
 		c.EndPayload(op.beginFound(r), op)
 		return
@@ -743,6 +792,9 @@ func (op *PullOp) beginFound(r *engine.ReadResult) []byte {
 func (op *PullOp) Release() {
 	op.owner.meta.Quotas.Settle(&op.grant, quota.Amount{})
 	op.Result.Release()
+	op.reading.End()
+	op.reading = memory.Reading{}
+	op.starved = false
 	clear(op.ranges)
 	op.ranges = op.ranges[:0]
 	op.PullParams = PullParams{}

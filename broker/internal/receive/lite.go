@@ -17,6 +17,7 @@ import (
 	"rmq/broker/lite"
 	"rmq/broker/pop"
 	"rmq/engine"
+	"rmq/internal/memory"
 	"rmq/internal/run"
 	"rmq/internal/topicdirs"
 	"rmq/message"
@@ -285,6 +286,7 @@ func (s *liteTopics) Count() (n int) {
 func (s *liteTopics) Admit(topic string, records []byte) *reject.Error {
 	c := s.svc.Conf()
 	full := c.LiteQuota && s.Count() >= c.MaxLiteTopics
+	short := s.svc.Memory.Lacks(memory.Short, "a new lite topic")
 	var m message.Record
 	for ; len(records) > 0 && message.ParseRecord(records, &m) == nil; records = records[m.Size:] {
 		name := m.Properties.Get(message.PropLiteTopic)
@@ -293,6 +295,9 @@ func (s *liteTopics) Admit(topic string, records []byte) *reject.Error {
 		}
 		if err := message.CheckLiteTopic(name); err != nil {
 			return reject.New(protocol.ResponseMessageIllegal, "the message is illegal: "+err.Error())
+		}
+		if short != nil && !s.exists(topic, lite.IDOf(name)) {
+			return reject.New(protocol.ResponseLmqQuotaExceeded, short.Error())
 		}
 		if full && !s.exists(topic, lite.IDOf(name)) {
 			return reject.New(protocol.ResponseLmqQuotaExceeded, fmt.Sprintf(

@@ -139,9 +139,15 @@ func (p *liteCall) Run() {
 	if !p.reserve(func() bool { return true }, p.Wake) {
 		return
 	}
+	reading := svc.AwaitRead(p.conn)
+	defer reading.End()
+	if !p.fitInto(&reading) {
+		return
+	}
 	p.reset()
 	err := p.takeNews(x)
 	p.settle()
+	reading.Shrink(int64(p.body.bytes))
 	for _, q := range p.later {
 		svc.Lites.offer(q)
 	}

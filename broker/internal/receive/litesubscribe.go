@@ -12,6 +12,7 @@ import (
 	"rmq/broker/internal/rpc"
 	"rmq/broker/lite"
 	"rmq/engine"
+	"rmq/internal/memory"
 	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -113,6 +114,10 @@ func (svc *Service) changeSubscription(conn *remoting.Conn, s *protocol.LiteSubs
 		Exclusive: group.LiteExclusive(),
 		Quota:     int(group.LiteQuota()),
 		Limit:     svc.Conf().MaxLiteSubscriptions,
+	}
+	if svc.Memory.Level() >= memory.Short {
+		_, subscriptions := svc.Lites.subs.Len()
+		r.Limit = min(r.Limit, subscriptions)
 	}
 	adds := s.Action == protocol.LitePartialAdd || s.Action == protocol.LiteCompleteAdd
 	switch {

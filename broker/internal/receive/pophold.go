@@ -5,9 +5,11 @@ import (
 	"sync"
 	"time"
 
+	"rmq/broker/internal/longpoll"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
 	"rmq/engine"
+	"rmq/internal/memory"
 	"rmq/remoting/protocol"
 )
 
@@ -61,7 +63,8 @@ func (s *popHolds) occupy(p *popCall) bool {
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
 	cs := p.cs
-	if s.closed || cs.popPlaces+places > MaxPopHolds-s.N {
+	noMemory := cs.popPlaces+places > longpoll.Granted && s.svc.Memory.Level() >= memory.Full
+	if s.closed || noMemory || cs.popPlaces+places > MaxPopHolds-s.N {
 		return false
 	}
 	p.places = places

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"rmq/broker/internal/reject"
+	"rmq/internal/memory"
 	"rmq/internal/run"
 	"rmq/remoting/protocol"
 )
@@ -14,7 +15,25 @@ import (
 type popLimit struct {
 	counting sync.Mutex                     // an older count must not replace a newer one
 	full     atomic.Pointer[map[string]int] // the groups at the limit, with their unacknowledged messages
+	popped   atomic.Int64                   // see notePopped
 	warned   run.Seldom
+}
+
+// A consumer group may have grantedUnacked messages even while memory is short.
+const grantedUnacked = 1024
+
+// mostOpen returns the unacknowledged messages of all groups that fit into their share of memory.
+func (s *PopState) mostOpen() int64 {
+	const messageBytes = 96
+	return s.svc.Memory.Limit.Of(memory.Unacked) / messageBytes
+}
+
+// notePopped counts again between two periods, if so much was popped that the share could be far exceeded by the next.
+func (s *PopState) notePopped(messages int32) {
+	if s.limit.popped.Add(int64(messages)) >= s.mostOpen()/16 {
+		s.limit.popped.Store(0)
+		s.CountOpen()
+	}
 }
 
 // CountOpen finds the groups that have reached maxUnackedMessagesPerGroup. Each such message takes memory on every node
@@ -26,19 +45,27 @@ func (s *PopState) CountOpen() {
 
 	limit := s.svc.Conf().MaxUnacked
 	full := map[string]int{}
-	if limit > 0 && s.svc.Leads() {
+	total := 0
+	if (limit > 0 || s.svc.Memory.Limit > 0) && s.svc.Leads() {
 		for _, q := range s.Table.All() {
-			full[q.Group] += q.Open()
+			open := q.Open()
+			full[q.Group] += open
+			total += open
 		}
 	}
+	why := "check its consumers, or raise maxUnackedMessagesPerGroup"
+	short := s.svc.Memory.Level() >= memory.Short || int64(total) >= s.mostOpen()
+	if short && (limit == 0 || limit > grantedUnacked) {
+		limit = grantedUnacked
+		why = "check its consumers, or raise the memory limit"
+	}
 	for group, open := range full {
-		if open < limit {
+		if open < limit || limit == 0 {
 			delete(full, group)
 			continue
 		}
 		if s.limit.warned.Due(group) {
-			s.svc.Log.Warn("a consumer group gets no new messages until it acknowledges those that it has: "+
-				"check its consumers, or raise maxUnackedMessagesPerGroup",
+			s.svc.Log.Warn("a consumer group gets no new messages until it acknowledges those that it has: "+why,
 				"group", group, "unacknowledged", open, "limit", limit)
 		}
 	}
@@ -56,6 +83,11 @@ func (p *popCall) overLimit() *reject.Error {
 		return nil
 	}
 
+	if limit := p.s.svc.Conf().MaxUnacked; limit == 0 || open < limit {
+		return reject.New(protocol.ResponsePollingFull, fmt.Sprintf(
+			"no memory for more than the %d unacknowledged messages of consumer group %s: acknowledge them, or raise the memory limit",
+			open, p.h.ConsumerGroup))
+	}
 	remark := fmt.Sprintf(
 		"consumer group %s has %d unacknowledged messages, the limit is %d (maxUnackedMessagesPerGroup): "+
 			"acknowledge them to get new ones",

@@ -58,7 +58,7 @@ type popCall struct {
 	ids    []int32 // the queues, in the order in which they are read
 	ranked bool    // that is the order of priority
 	wants  popWish
-	cold   bool // the next run is on the executor for reads from the bucket
+	cold   bool // the next run is on the executor that may wait for the bucket or for memory
 	places int  // that it takes while it waits; under the lock of popHolds
 
 	user  string       // whose quota applies
@@ -267,6 +267,11 @@ func (p *popCall) Run() {
 	if !p.reserve(p.more, func() { svc.PopHolds.run(p) }) {
 		return
 	}
+	reading, ok := p.takeMemory(onCold)
+	if !ok {
+		return
+	}
+	defer reading.End()
 	p.reset()
 	var failure error
 	for _, id := range p.ids {
@@ -284,6 +289,7 @@ func (p *popCall) Run() {
 	}
 
 	p.settle()
+	reading.Shrink(int64(p.body.bytes))
 
 	// Save the start of a new group even without messages. The next leader would otherwise skip those that arrive until it
 	// takes over.
@@ -364,6 +370,7 @@ func (p *popCall) answerBeyond() {
 
 // save waits until the deliveries of the call are in the log. If that fails, it takes them back.
 func (p *popCall) save() bool {
+	p.s.notePopped(p.count)
 	err := p.s.save()
 	if err != nil {
 		p.takeBack(reject.Of(err))

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 
 	"rmq/engine"
+	"rmq/internal/memory"
 	"rmq/internal/quota"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -56,6 +57,8 @@ func Of(err error) *Error {
 		return New(no.Code, no.Remark)
 	case errors.As(err, &other):
 		return NotLeader(other)
+	case errors.As(err, new(*memory.LackError)):
+		return New(protocol.ResponseSystemBusy, err.Error())
 	case errors.Is(err, replication.ErrUnconfirmed):
 		return New(protocol.ResponseServiceNotAvailable, UnknownOutcome+err.Error())
 	case Stored(err):

@@ -8,6 +8,7 @@ import (
 	"rmq/auth"
 	"rmq/broker/internal/conf"
 	"rmq/broker/internal/reject"
+	"rmq/internal/memory"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
@@ -23,6 +24,7 @@ type Conn struct {
 	sender  atomic.Pointer[Sender]
 	source  atomic.Pointer[source]
 	use     use
+	queued  memory.Holder // its requests that wait for a worker
 	slots   []any
 }
 
@@ -104,10 +106,11 @@ func (mux *Mux) Open(c *remoting.Conn) {
 func (mux *Mux) NewConn(c *remoting.Conn) *Conn {
 	peer := c.RemoteAddr()
 	cs := &Conn{
-		Wire:  c,
-		Peer:  netip.AddrPortFrom(peer.Addr().Unmap(), peer.Port()),
-		fast:  c.Listener() == ListenerFast,
-		slots: make([]any, len(mux.openers)),
+		Wire:   c,
+		Peer:   netip.AddrPortFrom(peer.Addr().Unmap(), peer.Port()),
+		fast:   c.Listener() == ListenerFast,
+		queued: mux.Memory.In.Holder(),
+		slots:  make([]any, len(mux.openers)),
 	}
 	for i, open := range mux.openers {
 		cs.slots[i] = open(cs)

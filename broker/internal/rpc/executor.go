@@ -30,7 +30,7 @@ const (
 	FamilyTransaction
 	FamilyAdmin
 	FamilyAck  // ends of deliveries, which a flood of pulls must not get rejected
-	FamilyCold // requests that wait for the bucket, so that they take no worker of the others
+	FamilyCold // requests that wait for the bucket or for memory, so that they take no worker of the others
 	families
 )
 

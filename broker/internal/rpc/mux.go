@@ -206,9 +206,33 @@ type requestJob struct {
 	req   *protocol.Command
 	began time.Time
 	audit func(resp *protocol.Command)
+
+	reads *node.Node // set if the response may have messages from the disk
+	cost  int64      // in Conn.queued
+}
+
+// grantedQueued bytes of a connection's requests may wait, whatever others have taken.
+const grantedQueued = 16 << 10
+
+var tooManyQueued = reject.New(protocol.ResponseSystemBusy,
+	"[OVERLOAD]system busy, start flow control for a while: too many requests wait for a worker: send fewer at once, or raise the memory limit")
+
+// queuedCost returns the memory of a request in a queue.
+func queuedCost(req *protocol.Command) int64 {
+	const job, field = 256, 48
+	cost := job + len(req.Body) + len(req.Remark)
+	for _, f := range req.Ext {
+		cost += field + len(f.Key) + len(f.Value)
+	}
+	return int64(cost)
 }
 
 func (j *requestJob) Run() {
+	defer StateOf(j.conn).queued.Release(j.cost)
+	if j.reads != nil {
+		reading := j.reads.AwaitRead(j.conn)
+		defer reading.End()
+	}
 	defer func() {
 		if p := recover(); p != nil {
 			j.conn.Panicked(j.req, p)
@@ -218,6 +242,7 @@ func (j *requestJob) Run() {
 }
 
 func (j *requestJob) Refuse(cause string) {
+	StateOf(j.conn).queued.Release(j.cost)
 	Reply(j.conn, j.req, reject.New(protocol.ResponseSystemBusy, cause))
 }
 func (t *routes) Each(f func(code protocol.RequestCode, r *Route)) {
@@ -274,6 +299,11 @@ func (mux *Mux) Dispatch(cs *Conn, r *Route, req *protocol.Command) {
 				e = mux.Executors[FamilyCold]
 			}
 		}
+		cost := queuedCost(req)
+		if !cs.queued.Take(cost, grantedQueued) {
+			Reply(c, req, tooManyQueued)
+			return
+		}
 		var audit func(*protocol.Command)
 		if r.Family == FamilyAdmin {
 			audit = cs.User.Audit(mux.Log, &r.Right, c.RemoteAddr(), req)
@@ -285,6 +315,10 @@ func (mux *Mux) Dispatch(cs *Conn, r *Route, req *protocol.Command) {
 			req:   req.Clone(),
 			began: time.Now(),
 			audit: audit,
+			cost:  cost,
+		}
+		if e == mux.Executors[FamilyQuery] {
+			j.reads = mux.Node
 		}
 		e.Offer(j)
 	}

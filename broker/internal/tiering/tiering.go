@@ -24,6 +24,7 @@ import (
 	"rmq/broker/tier"
 	"rmq/engine"
 	"rmq/internal/health"
+	"rmq/internal/memory"
 	"rmq/internal/objectstore"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
@@ -148,10 +149,9 @@ func (svc *Service) Archive() (_ engine.Archive, err error) {
 		CacheBytes:  int64(c.TierCacheBytes),
 		Logger:      svc.Log,
 	}
-	if limit := svc.Env.MemoryLimit; limit > 0 {
-		o.ObjectBytes = min(o.ObjectBytes, limit/16/int64(o.Uploads))
-		o.CacheBytes = min(o.CacheBytes, limit/8)
-	}
+	limit := svc.Memory.Limit
+	o.ObjectBytes = min(o.ObjectBytes, limit.Of(memory.Uploads)/int64(o.Uploads))
+	o.CacheBytes = min(o.CacheBytes, limit.Of(memory.Cache)/2)
 	svc.tier = tier.New(o)
 	svc.tier.Presume(filed, svc.Tasks)
 	return svc.tier, nil

@@ -8,10 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"slices"
 	"strconv"
 	"syscall"
@@ -24,6 +24,7 @@ import (
 	"rmq/internal/companion"
 	"rmq/internal/config"
 	"rmq/internal/daemon"
+	"rmq/internal/memory"
 	"rmq/namesrv"
 	"rmq/proxy"
 	"rmq/replication/modes"
@@ -176,6 +177,20 @@ func (e *diskFailure) Error() string {
 func (e *diskFailure) Unwrap() error { return e.err }
 func (e *diskFailure) ExitCode() int { return 5 }
 
+// governMemory resolves the memory limit, and logs it.
+func governMemory(c *broker.Config, log *slog.Logger) int64 {
+	s := memory.Govern(memory.Limit(c.MemoryLimit))
+	switch {
+	case s.Limit == 0:
+		log.Info("no memory limit: set memoryLimit if this host is shared")
+	case s.Limit < memory.Least:
+		log.Warn("the memory limit is too low: the broker may be killed", "bytes", s.Limit, "from", s.Name, "least", memory.Least)
+	default:
+		log.Info("memory limit", "bytes", s.Limit, "from", s.Name, "forState", s.Limit.Of(memory.State))
+	}
+	return int64(s.Limit)
+}
+
 // start starts the broker and its gRPC proxy and, if m asks for it, a name server. If one of them fails to start, it
 // stops those that are already running.
 func start(
@@ -187,17 +202,7 @@ func start(
 ) (*process.Running, *broker.Broker, error) {
 	c := settings.Get()
 
-	// The lower of the configured limit and that of the cgroup applies. 0 means none.
-	limit := int64(c.MemoryLimit)
-	group, ok := daemon.CgroupMemory(os.DirFS("/"))
-	tighter := limit == 0 || group < limit
-	if ok && tighter {
-		limit = group
-	}
-	if limit > 0 {
-		// Leave a quarter for memory that the garbage collector does not manage.
-		debug.SetMemoryLimit(limit / 4 * 3)
-	}
+	limit := governMemory(c, log.Logger)
 	flush, _ := engine.ParseFlushMode(c.FlushDiskType) // the settings are validated
 	daemon.RelaxTimers(flush == engine.SyncFlush)
 

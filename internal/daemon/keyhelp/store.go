@@ -128,12 +128,12 @@ var flushKeys = group{"Flush, I/O and memory", []text{
 		key: "maxUnflushedBytes",
 		meaning: "Limit of commit log data that is not yet on disk, and so the most that a power cut loses with `ASYNC_FLUSH`. " +
 			"Writes slow down from half of it. " +
-			"It is capped at a quarter of `memoryLimit`.",
+			"It is capped by its share of the memory limit.",
 	},
 	{
 		key: "memoryLimit",
 		meaning: "Memory budget from which the broker sizes its buffers, caches and heap. " +
-			"0: the limit of the container (cgroup), if there is one.",
+			"A lower limit of the container (cgroup) or of `GOMEMLIMIT` wins. 0: only those apply.",
 	},
 	{
 		key:     "syncDelayMicros",
@@ -286,7 +286,7 @@ var tierKeys = group{"Tiered storage", []text{
 	{
 		key: "tieredStoreGroupCommitSize",
 		meaning: "Amount of commit log in one upload, which is held in memory. " +
-			"All uploads together are capped at 1/16 of `memoryLimit`.",
+			"All uploads together are capped by their share of the memory limit.",
 	},
 	{
 		key:     "tieredStoreGroupCommitTimeout",
@@ -296,6 +296,6 @@ var tierKeys = group{"Tiered storage", []text{
 		key: "tieredStoreCacheSize",
 		meaning: "Size of the cache for reads from the bucket. " +
 			"It can take twice as much memory. " +
-			"It is capped at 1/8 of `memoryLimit`.",
+			"It is capped by its share of the memory limit.",
 	},
 }}

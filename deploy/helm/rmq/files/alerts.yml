@@ -159,6 +159,20 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires within 14 days"
           action: "Replace the files of tls.server.certPath and tls.server.keyPath. New connections get the new certificate without a restart."
+      - alert: RmqMemoryLow
+        expr: rmq_condition{kind="memory-low"}
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is running out of memory"
+          action: "Raise its memory limit and restart it. docs/reference/limits.md says how much a load needs."
+      - alert: RmqMemoryFull
+        expr: rmq_condition{kind="memory-full"}
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has no memory for new topics, groups or clients"
+          action: "Raise its memory limit and restart it, or stop the consumers that do not acknowledge."
       - alert: RmqDescriptorsLow
         expr: rmq_condition{kind="descriptors-low"}
         for: 5m

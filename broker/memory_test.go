@@ -1,0 +1,117 @@
+package broker
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/common/expfmt"
+	"github.com/prometheus/common/model"
+	"github.com/stretchr/testify/require"
+
+	"rmq/internal/health"
+	"rmq/internal/memory"
+	"rmq/internal/vfs/vfstest"
+	"rmq/message"
+	"rmq/remoting/protocol"
+)
+
+// Proves that the lower of the key and the limit of the process applies.
+func TestLowerMemoryLimitWins(t *testing.T) {
+	for key, want := range map[string]memory.Limit{"0": 256 << 20, "128M": 128 << 20, "2G": 256 << 20} {
+		b, err := New(Options{FS: vfstest.NewHeap(), Settings: settings(t, "/store", "memoryLimit="+key), MemoryLimit: 256 << 20})
+		require.NoError(t, err)
+		require.Equal(t, want, b.Budget().Limit)
+		require.Equal(t, want.Of(memory.Entries), b.node.EngineOptions().QueueCache)
+	}
+}
+
+// Proves that while memory is short nothing new is made, with the reason in the response; that all which exists is served; and that
+// this ends with the shortage.
+func TestShortMemoryStopsGrowth(t *testing.T) {
+	t.Parallel()
+	b, m := startChats(t, "memoryLimit=256M")
+	p := m.peer
+	p.say("old", "a")
+	until(t, "the index has the lite topic", func() bool { return b.receive.Lites.Count() == 1 })
+	for range 1100 {
+		p.send("T", 0, "m")
+	}
+	p.dispatched()
+	for open := 0; open < 1024; {
+		open += len(p.pop(popRequest("hoarder", "T", time.Hour, 0, "initMode=0")))
+	}
+	require.NotEmpty(t, p.pop(popRequest("modest", "T", time.Hour, 0, "initMode=0")))
+
+	growth := map[string]func() *protocol.Command{
+		"the new topic Sent":          func() *protocol.Command { return sendRequest("Sent", 0, "m") },
+		"the new topic Made":          func() *protocol.Command { return topicRequest("Made") },
+		"a new lite topic":            func() *protocol.Command { return sendRequest(chats, 0, "m", message.PropLiteTopic, "new") },
+		"the new consumer group late": func() *protocol.Command { return popRequest("late", "T", time.Hour, 0, "initMode=0") },
+		"consumer group hoarder":      func() *protocol.Command { return popRequest("hoarder", "T", time.Hour, 0) },
+	}
+	b.Budget().SetState(80 << 20)
+	b.receive.Pops.CountOpen()
+	require.True(t, has(b, health.MemoryFull))
+	for what, req := range growth {
+		err := p.call(req()).Err()
+		require.ErrorContains(t, err, what)
+		require.ErrorContains(t, err, "raise the memory limit")
+	}
+	p.say("old", "b")
+	p.send("T", 0, "m")
+	require.NotEmpty(t, p.pop(popRequest("modest", "T", time.Hour, 0)))
+
+	b.Budget().SetState(0)
+	b.receive.Pops.CountOpen()
+	require.False(t, has(b, health.MemoryFull))
+	for what, req := range growth {
+		require.NoError(t, p.call(req()).Err(), what)
+	}
+}
+
+// Proves that a page of many blocks, some in memory and some in the spool, has the series that a registry would gather.
+func TestScrapeInBlocks(t *testing.T) {
+	t.Parallel()
+	b, p := startSmall(t, "memoryLimit=128M")
+	var topics []*protocol.TopicConfig
+	for i := range 300 {
+		topics = append(topics, &protocol.TopicConfig{TopicName: fmt.Sprint(strings.Repeat("t", 100), i), ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6})
+	}
+	require.NoError(t, b.Topics.Put(t.Context(), topics...))
+	for _, c := range topics {
+		p.send(c.TopicName, 0, "m")
+	}
+	out := b.Budget().Out
+	const left = 100 << 10
+	var kept int64
+	for ; kept < out.Limit()/2-left; kept += 1024 {
+		require.True(t, out.Keep(1024))
+	}
+
+	w := httptest.NewRecorder()
+	b.Metrics().ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/metrics", nil))
+	parser := expfmt.NewTextParser(model.LegacyValidation)
+	page, err := parser.TextToMetricFamilies(w.Body)
+	require.NoError(t, err)
+	require.Equal(t, kept, out.Used())
+	require.Zero(t, out.Spool.Used())
+
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(b)
+	want, err := registry.Gather()
+	require.NoError(t, err)
+	large := 0
+	for _, f := range want {
+		if len(f.Metric) >= len(topics) {
+			large++
+			require.Equal(t, f.GetType(), page[f.GetName()].GetType(), f.GetName())
+			require.Len(t, page[f.GetName()].GetMetric(), len(f.Metric), f.GetName())
+		}
+	}
+	require.Greater(t, large, 2)
+}

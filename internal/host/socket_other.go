@@ -1,0 +1,11 @@
+//go:build !linux
+
+package host
+
+import "net"
+
+// LimitUnsent does nothing: only Linux charges the buffers of sockets to a process.
+func LimitUnsent(*net.TCPConn, int) {}
+
+// Acknowledged returns 0: it is not known.
+func Acknowledged(*net.TCPConn) int64 { return 0 }

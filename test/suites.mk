@@ -130,6 +130,9 @@ suite-pop: programs #: gRPC consumers under kills, promotions and power cuts; CE
 suite-planned: build $(JAVA_CLIENTS) #: switch-overs and rolling restarts under unmodified Java clients; CELLS=restart-raft
 	$(call suite-test,,1) -parallel 5 -run '^TestPlanned$$/$(CELLS)' $(DRILLS) $(ARGS)
 
+suite-memory: programs #: thousands of fast, slow and paused clients at a broker of 256 MiB and of 1 GiB; ROUNDS minutes each; CELLS=raft-256 (root)
+	$(call suite-test,10,1) -run '^TestMix$$/$(CELLS)' $(DRILLS)/memory $(ARGS)
+
 suite-pair: programs build-faults build-released #: a pair with automatic failover under a partition, a stalled disk and a downgrade
 	$(call suite-test) -skip 'RandomFaults|Overload' $(DRILLS)/failover $(ARGS)
 

@@ -98,6 +98,7 @@ type PullOp struct {
 	Result   engine.ReadResult
 	reading  memory.Reading // of a read from the disk, until the response is queued
 	starved  bool           // it runs where it may wait for that
+	queued   bool           // it counts among the waiting requests of its connection
 	later    bool           // the client reads too slowly, and must repeat the pull
 	err      error          // of the read; records before it are still in result
 	resp     protocol.PullResponse
@@ -190,8 +191,16 @@ func (svc *Service) ServePull(cs *pullConn, req *protocol.Command) {
 		op.finish()
 		return
 	}
+	if no := cs.Enqueue(opBytes); no != nil {
+		op.Refuse(no.Remark)
+		return
+	}
+	op.queued = true
 	svc.mux.Executors[op.family()].Offer(op)
 }
+
+// opBytes is the memory of a [PullOp].
+const opBytes = 1280
 
 // family returns the executor for a read that may wait.
 func (p *PullParams) family() rpc.Family {
@@ -792,6 +801,10 @@ func (op *PullOp) beginFound(r *engine.ReadResult) []byte {
 func (op *PullOp) Release() {
 	op.owner.meta.Quotas.Settle(&op.grant, quota.Amount{})
 	op.Result.Release()
+	if op.queued {
+		op.cs.Dequeue(opBytes)
+		op.queued = false
+	}
 	op.reading.End()
 	op.reading = memory.Reading{}
 	op.starved = false

@@ -217,6 +217,17 @@ const grantedQueued = 16 << 10
 var tooManyQueued = reject.New(protocol.ResponseSystemBusy,
 	"[OVERLOAD]system busy, start flow control for a while: too many requests wait for a worker: send fewer at once, or raise the memory limit")
 
+// Enqueue takes the memory for a request that is about to wait for a worker, or returns its rejection.
+func (cs *Conn) Enqueue(bytes int64) *reject.Error {
+	if !cs.queued.Take(bytes, grantedQueued) {
+		return tooManyQueued
+	}
+	return nil
+}
+
+// Dequeue returns that memory.
+func (cs *Conn) Dequeue(bytes int64) { cs.queued.Release(bytes) }
+
 // queuedCost returns the memory of a request in a queue.
 func queuedCost(req *protocol.Command) int64 {
 	const job, field = 256, 48
@@ -228,7 +239,7 @@ func queuedCost(req *protocol.Command) int64 {
 }
 
 func (j *requestJob) Run() {
-	defer StateOf(j.conn).queued.Release(j.cost)
+	defer StateOf(j.conn).Dequeue(j.cost)
 	if j.reads != nil {
 		reading := j.reads.AwaitRead(j.conn)
 		defer reading.End()
@@ -242,7 +253,7 @@ func (j *requestJob) Run() {
 }
 
 func (j *requestJob) Refuse(cause string) {
-	StateOf(j.conn).queued.Release(j.cost)
+	StateOf(j.conn).Dequeue(j.cost)
 	Reply(j.conn, j.req, reject.New(protocol.ResponseSystemBusy, cause))
 }
 func (t *routes) Each(f func(code protocol.RequestCode, r *Route)) {
@@ -300,8 +311,8 @@ func (mux *Mux) Dispatch(cs *Conn, r *Route, req *protocol.Command) {
 			}
 		}
 		cost := queuedCost(req)
-		if !cs.queued.Take(cost, grantedQueued) {
-			Reply(c, req, tooManyQueued)
+		if no := cs.Enqueue(cost); no != nil {
+			Reply(c, req, no)
 			return
 		}
 		var audit func(*protocol.Command)

@@ -32,7 +32,7 @@ func confine(t *testing.T, n *cluster.Node, limit int64) cgroup {
 			g = cgroup{dir: "/sys/fs/cgroup/memory" + path}
 		}
 	}
-	g.dir, err = os.MkdirTemp(g.dir, "rmq-")
+	g.dir, err = os.MkdirTemp(g.dir, "rmq-") //nolint:usetesting // it makes a control group
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		if n.Running() {

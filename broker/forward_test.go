@@ -290,6 +290,7 @@ func TestDeposedLeaderHoldsNoSend(t *testing.T) {
 	began := time.Now()
 	until(t, "it does not wait", func() bool { return !a.produce.Forwarder.Patient(began) })
 	require.True(t, b.produce.Forwarder.Patient(began))
+	until(t, "it has applied its role", func() bool { return !a.Leads() })
 	p := connect(t, a)
 	p.require(p.call(sendRequest("T", 0, "x")), protocol.ResponseServiceNotAvailable)
 }

@@ -9,6 +9,7 @@ import (
 	"rmq/broker/internal/feature"
 	"rmq/broker/internal/metrics"
 	"rmq/broker/internal/node"
+	"rmq/engine"
 	"rmq/internal/health"
 	"rmq/internal/memory"
 	"rmq/internal/run"
@@ -56,9 +57,8 @@ type use struct {
 	bytes int64
 }
 
-func (svc *Service) uses() []use {
+func (svc *Service) uses(st *engine.Stats) []use {
 	m := svc.Memory
-	st := svc.Store.Stats()
 	return []use{
 		{memory.Incoming, m.In.Used()},
 		{memory.Outgoing, m.Out.Used()},
@@ -74,10 +74,11 @@ func (svc *Service) uses() []use {
 // buffers returns the bytes of the heap that are not state. A share may exceed its size by a message, or by what every
 // connection is granted. That counts as state.
 func (svc *Service) buffers() (sum int64) {
-	for _, u := range svc.uses() {
+	st := svc.Store.Stats()
+	for _, u := range svc.uses(&st) {
 		sum += min(u.bytes, svc.Memory.Limit.Of(u.share))
 	}
-	return sum + svc.Store.Stats().ScrubMemoryBytes // it passes, and is taken from the room for garbage
+	return sum + st.ScrubMemoryBytes // it passes, and is taken from the room for garbage
 }
 
 var (
@@ -92,7 +93,7 @@ func (svc *Service) Collect(m metrics.Scrape) {
 	b := svc.Memory
 	m.Gauge(descLimit, float64(b.Limit))
 	m.Gauge(descSpool, float64(b.In.Spool.Used()+b.Out.Spool.Used()))
-	all := svc.uses()
+	all := svc.uses(new(svc.Store.Stats()))
 	if b.Limit > 0 {
 		all = append(all, use{memory.State, b.State()})
 	}

@@ -174,8 +174,9 @@ func (svc *Service) RoleChanged(st replication.Status) { svc.Forwarder.follow(st
 
 // Drained submits the sends that a connection has gathered. Called on its reader.
 func (svc *Service) Drained(c *rpc.Conn) {
-	svc.Conns.Of(c).send = protocol.SendHeader{} // it would keep the buffer of the request alive
-	svc.Conns.Of(c).SubmitGathered()
+	cs := svc.Conns.Of(c)
+	cs.send = protocol.SendHeader{} // it would keep the buffer of the request alive
+	cs.SubmitGathered()
 }
 
 // Sweep answers the sends that have waited too long for the store.

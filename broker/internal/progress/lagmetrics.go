@@ -6,6 +6,7 @@ import (
 
 	"rmq/broker/internal/metrics"
 	"rmq/broker/internal/names"
+	"rmq/broker/internal/node"
 )
 
 // The lag of groups.
@@ -63,31 +64,24 @@ func (svc *Service) Collect(m metrics.Scrape) {
 	}
 }
 
-// place names a message.
-type place struct {
-	topic  string
-	queue  int32
-	offset int64
-}
-
 // storeTimes remembers the times at which groups have stopped. The store reads a whole message to check its time, and a scrape
 // would do so for each group. It forgets all now and then, since a log may be truncated.
 type storeTimes struct {
 	mu    sync.Mutex
-	known map[place]int64
+	known map[node.Queued]int64
 	since time.Time
 }
 
-func (s *storeTimes) of(svc *Service, at place) int64 {
+func (s *storeTimes) of(svc *Service, at node.Queued) int64 {
 	const most, life = 4096, time.Minute
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.known) >= most || time.Since(s.since) > life {
-		s.known = map[place]int64{}
+		s.known = map[node.Queued]int64{}
 		s.since = time.Now()
 	}
 	if s.known[at] == 0 {
-		s.known[at] = svc.StoreTimeFrom(at.topic, at.queue, at.offset)
+		s.known[at] = svc.StoreTimeFrom(at.Topic, at.Queue, at.Offset)
 	}
 	return s.known[at]
 }
@@ -120,11 +114,11 @@ func (svc *Service) addLag(l groupLag, group, topic string) groupLag {
 		at := svc.ProgressOf(group, topic, id)
 		if at.End > at.Next {
 			l.behind += at.End - at.Next
-			earlier(&l.firstBehind, svc.times.of(svc, place{topic, id, at.Oldest}))
+			earlier(&l.firstBehind, svc.times.of(svc, node.Queued{Topic: topic, Queue: id, Offset: at.Oldest}))
 		}
 		if at.End > at.Pulled {
 			l.ready += at.End - at.Pulled
-			earlier(&l.firstReady, svc.times.of(svc, place{topic, id, at.Waiting}))
+			earlier(&l.firstReady, svc.times.of(svc, node.Queued{Topic: topic, Queue: id, Offset: at.Waiting}))
 		}
 	}
 	return l

@@ -110,7 +110,7 @@ func TestStopEndsWaitsForQuotas(t *testing.T) {
 	p.require(p.setGroup("G", "+quota.receive.bytes", "100"), protocol.ResponseSuccess)
 	require.Len(t, p.pull("G", "T", 0, 0, "*", 0).records, 1)
 	waiting := p.start(pullRequest("G", "T", 0, 1, "*", time.Minute))
-	require.True(t, p.quotaUsage()[0].Limiting)
+	until(t, "the pull waits", func() bool { return p.quotaUsage()[0].Limiting })
 	require.NoError(t, stopBroker(b))
 	got := <-waiting
 	require.Equal(t, protocol.ResponsePullRetryImmediately, got.code)

@@ -170,6 +170,17 @@ func TestTierReads(t *testing.T) {
 	p.refused(request(protocol.RequestViewMessageByID, "offset", strconv.FormatInt(old.PhysicalOffset, 10)), protocol.ResponseSystemError)
 }
 
+// Proves that a commit which is repeated once its message is only in the bucket adds no message, and is not called rolled back.
+func TestTierRepeatedCommit(t *testing.T) {
+	t.Parallel()
+	p := connect(t, startBroker(t, Options{Settings: tiered(t, s3test.Start(t), t.TempDir())}))
+	sent := p.ask(half("T", "once", "UNIQ_KEY", "U1"), nil)
+	p.ask(ended(t, sent, message.FlagCommit), nil)
+	p.evict()
+	require.Contains(t, p.refused(ended(t, sent, message.FlagCommit), protocol.ResponseSystemError), "its outcome stands")
+	require.Equal(t, []string{"once"}, p.readAll("T", 0, "*"))
+}
+
 // Proves that a bucket that hangs delays no send, no read from the disk and no scrape, and moves no consumer.
 func TestTierHangs(t *testing.T) {
 	labtest.Long(t)

@@ -246,10 +246,18 @@ func (s *Service) again(ctx context.Context, r *leadership, e *End, half *messag
 		return fmt.Errorf("%w: it was committed", ErrEnded)
 	case !committed && e.Commit && s.unreadAfter(r, half.QueueOffset):
 		return ErrBusy // it may be open in a copy
+	case !committed && e.Commit && s.beyondIndex(half):
+		return fmt.Errorf("%w: its outcome stands, and is too old to be looked up", ErrEnded)
 	case !committed && e.Commit:
 		return fmt.Errorf("%w: it was rolled back, or given up after too many checks", ErrEnded)
 	}
 	return nil
+}
+
+// beyondIndex reports whether the committed message may be only in the bucket, which the key index does not cover.
+func (s *Service) beyondIndex(half *message.Record) bool {
+	disk, ok := s.o.Store.(interface{ Min() int64 })
+	return ok && half.PhysicalOffset < disk.Min()
 }
 
 // distrustOpRecords makes the service look for the committed message of every open transaction. It is called when the

@@ -107,10 +107,7 @@ func transaction(c *cell) {
 		require.Empty(c.t, receive(32), "a message has come before its commit")
 		drop(false)
 		keep(true)
-		// The key index recognises a repeat, and covers only the disk. Another cell may evict the message at any time.
-		if !c.bucket {
-			keep(true)
-		}
+		keep(true)
 		c.expect(receive, []note{kept})
 	}
 }

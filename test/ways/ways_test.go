@@ -111,16 +111,20 @@ func (s setting) run(t *testing.T) {
 				defer func() { <-running }()
 				t.Run(way+"/"+name, func(t *testing.T) { features[name](c.cell(t, way, name)) })
 			})
+			if s.bucket && name == "transaction" {
+				cells.Wait()
+			}
 		}
 	}
 
-	// Lite topics have only the disk, from which the messages of other cells would push theirs.
+	// Lite topics, and the index that recognises a repeated commit, have only the disk. Other cells would push their messages from it.
 	start("lite")
 	if s.bucket {
 		cells.Wait()
 	}
+	start("transaction")
 	for name := range features {
-		if name != "lite" {
+		if name != "lite" && name != "transaction" {
 			start(name)
 		}
 	}

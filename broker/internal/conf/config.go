@@ -296,7 +296,7 @@ const (
 	// defaultWait is the default limit of a wait for the disk or a slave. It ends just before replyBefore.
 	defaultWait = 2800 * time.Millisecond
 	// minMemory is the lowest memoryLimit, in bytes.
-	minMemory = 128 << 20
+	minMemory = int64(memory.Least)
 	// onlyStoreType is the storeType that keeps consume queues in files.
 	onlyStoreType = "default"
 )
@@ -584,7 +584,7 @@ func (c *Config) reviewStore(r *config.Review) {
 		r.Note("slaveTimeout",
 			"Apache's clients give up after 3000 ms: they will report a timeout where this broker still waits for a slave")
 	}
-	if c.MemoryLimit != 0 && c.MemoryLimit < minMemory {
+	if c.MemoryLimit != 0 && int64(c.MemoryLimit) < minMemory {
 		r.Refuse("memoryLimit", fmt.Sprintf("use %d (128M) or more, or 0 for none", minMemory))
 	}
 	if c.StoreType != onlyStoreType {

@@ -286,7 +286,7 @@ func (s *liteTopics) Count() (n int) {
 func (s *liteTopics) Admit(topic string, records []byte) *reject.Error {
 	c := s.svc.Conf()
 	full := c.LiteQuota && s.Count() >= c.MaxLiteTopics
-	short := s.svc.Memory.Lacks(memory.Short, "a new lite topic")
+	short := s.svc.Memory.Level() >= memory.Short
 	var m message.Record
 	for ; len(records) > 0 && message.ParseRecord(records, &m) == nil; records = records[m.Size:] {
 		name := m.Properties.Get(message.PropLiteTopic)
@@ -296,8 +296,10 @@ func (s *liteTopics) Admit(topic string, records []byte) *reject.Error {
 		if err := message.CheckLiteTopic(name); err != nil {
 			return reject.New(protocol.ResponseMessageIllegal, "the message is illegal: "+err.Error())
 		}
-		if short != nil && !s.exists(topic, lite.IDOf(name)) {
-			return reject.New(protocol.ResponseLmqQuotaExceeded, short.Error())
+		if short && !s.exists(topic, lite.IDOf(name)) {
+			if err := s.svc.Memory.Lacks(memory.Short, "a new lite topic"); err != nil {
+				return reject.New(protocol.ResponseLmqQuotaExceeded, err.Error())
+			}
 		}
 		if full && !s.exists(topic, lite.IDOf(name)) {
 			return reject.New(protocol.ResponseLmqQuotaExceeded, fmt.Sprintf(

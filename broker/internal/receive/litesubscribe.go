@@ -1,6 +1,7 @@
 package receive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -81,7 +82,8 @@ func (svc *Service) subscribeLite(x *rpc.Exchange, _ *rpc.NoHeader) error {
 		err = svc.changeSubscription(x.Conn, &b.SubscriptionSet[i])
 	}
 	if quota, ok := errors.AsType[*lite.QuotaError](err); ok {
-		return reject.Errorf(protocol.ResponseLiteSubscriptionQuotaExceeded, "%v", quota)
+		lack := svc.Memory.Lacks(memory.Short, "further subscriptions to lite topics")
+		return reject.Errorf(protocol.ResponseLiteSubscriptionQuotaExceeded, "%v", cmp.Or[error](lack, quota))
 	}
 	if err != nil {
 		return err

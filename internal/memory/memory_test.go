@@ -151,12 +151,14 @@ func TestSpool(t *testing.T) {
 		require.True(t, bytes.Equal(want[i][from:], got))
 		if err != nil {
 			require.ErrorIs(t, err, ErrNoSpool)
+			require.ErrorIs(t, spool.Failure(), ErrNoSpool)
 			refused++
 			spills[i].Release()
 			want[i] = nil
 		}
 	}
 	require.Positive(t, refused)
+	require.NoError(t, spool.Failure())
 
 	for _, s := range spills {
 		s.Release()

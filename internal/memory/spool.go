@@ -24,6 +24,7 @@ var ErrNoSpool = errors.New("no room in the spool")
 type Spool struct {
 	create func() (f File, room int64, err error)
 	used   atomic.Int64 // blocks
+	failed atomic.Pointer[error]
 
 	mu     sync.Mutex
 	file   File
@@ -42,6 +43,14 @@ func (s *Spool) Used() int64 {
 		return 0
 	}
 	return s.used.Load() * spoolBlock
+}
+
+// Failure returns why bytes were last not taken, if that has happened since the last call.
+func (s *Spool) Failure() error {
+	if err := s.failed.Swap(nil); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // take returns the file and a block of it.
@@ -124,6 +133,14 @@ func (s *Spill) place(offset int64, n int) (at int64, fit int) {
 
 // Append appends all of p, or nothing.
 func (s *Spill) Append(p []byte) error {
+	err := s.write(p)
+	if err != nil && s.spool != nil {
+		s.spool.failed.Store(new(err))
+	}
+	return err
+}
+
+func (s *Spill) write(p []byte) error {
 	size := s.size
 	for len(p) > 0 {
 		if size == int64(len(s.blocks))*spoolBlock {

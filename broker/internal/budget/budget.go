@@ -2,6 +2,7 @@
 package budget
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -34,6 +35,10 @@ const trimPeriod = 5 * time.Second
 // Run implements [feature.Feature].
 func (svc *Service) Run(g *run.Group) {
 	node.GoEvery(g, "spool", trimPeriod, func() {
+		if err := cmp.Or(svc.Memory.In.Spool.Failure(), svc.Memory.Out.Spool.Failure()); err != nil && svc.trouble.Due("full") {
+			svc.Log.Warn("the spool takes no more, so slow clients delay large requests and responses of others: "+
+				"check the disk, or raise the memory limit", "err", err)
+		}
 		if err := errors.Join(svc.Memory.In.Spool.Trim(), svc.Memory.Out.Spool.Trim()); err != nil && svc.trouble.Due("") {
 			svc.Log.Warn("the spool cannot be removed", "err", err)
 		}

@@ -74,6 +74,22 @@ func TestShortMemoryStopsGrowth(t *testing.T) {
 	}
 }
 
+// Proves that a query by key has all large messages that fit into its memory, names the rest, and returns its memory.
+func TestLargeQuery(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t, Options{Settings: settings(t, t.TempDir(), "memoryLimit=128M", "mappedFileSizeCommitLog=8M", "maxMessageSize=4M")})
+	p := connect(t, b)
+	for range 6 {
+		p.send("T", 0, strings.Repeat("x", 900<<10), "KEYS", "k")
+	}
+	p.dispatched()
+	resp := p.ask(request(protocol.RequestQueryMessage, "topic", "T", "key", "k", "maxNum", "32",
+		"beginTimestamp", "0", "endTimestamp", "9999999999999"), nil)
+	require.Len(t, parseRecords(t, resp.Body), 4)
+	require.Contains(t, string(resp.Remark), "the last 2 of 6 messages are left out, because a response has at most 4096 KiB")
+	until(t, "the memory is back", func() bool { return b.Budget().Out.Used() == 0 })
+}
+
 // Proves that a page of many blocks, some in memory and some in the spool, has the series that a registry would gather.
 func TestScrapeInBlocks(t *testing.T) {
 	t.Parallel()

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -29,7 +30,7 @@ func (svc *Service) queryMessage(x *rpc.Exchange, h *protocol.QueryMessageHeader
 	}
 
 	// An unreadable message is left out, so that the others are still found.
-	for _, pos := range positions {
+	for i, pos := range positions {
 		full, err := svc.record(x, pos, h.Topic)
 		if err != nil {
 			svc.Log.Warn("the index names a message that cannot be read",
@@ -37,6 +38,8 @@ func (svc *Service) queryMessage(x *rpc.Exchange, h *protocol.QueryMessageHeader
 			continue
 		}
 		if full {
+			x.Resp.SetRemark(fmt.Sprintf("the last %d of %d messages are left out, because a response has at most %d KiB: query a later time",
+				len(positions)-i, len(positions), svc.mostBytes()>>10))
 			break
 		}
 	}
@@ -109,6 +112,15 @@ func (svc *Service) meant(who auth.Caller, h *protocol.QueryMessageHeader, pos i
 	return yes
 }
 
+// mostBytes returns the size of the largest response with several messages. Eight workers may build one at once, and each has
+// waited for the memory of one message.
+func (svc *Service) mostBytes() int64 {
+	if svc.Memory.Limit == 0 {
+		return rpc.MaxBodyBytes
+	}
+	return min(rpc.MaxBodyBytes, max(svc.Memory.Out.Limit()/8, int64(svc.Conf().MaxMessageSize)))
+}
+
 // record appends the stored message at pos to the body, unless it is of another topic or the body would be too long.
 // topic may be "" for any.
 func (svc *Service) record(x *rpc.Exchange, pos int64, topic string) (full bool, err error) {
@@ -135,9 +147,7 @@ func (svc *Service) record(x *rpc.Exchange, pos int64, topic string) (full bool,
 		}
 	}
 
-	// Several workers may build such a response at once.
-	most := min(rpc.MaxBodyBytes, svc.Memory.Out.Limit()/8)
-	if len(x.Resp.Body) > 0 && int64(len(x.Resp.Body)+r.Bytes) > most || r.Bytes > rpc.MaxBodyBytes {
+	if len(x.Resp.Body) > 0 && int64(len(x.Resp.Body)+r.Bytes) > svc.mostBytes() || r.Bytes > rpc.MaxBodyBytes {
 		return true, nil
 	}
 	x.Resp.Body = r.AppendTo(x.Resp.Body)

@@ -187,9 +187,22 @@ suite-procedures: go-version #: each maintenance procedure of the manual twice, 
 
 # Packages and platforms.
 
-suite-packages: #: install the packages of this machine's architecture, and run what is in them
-	$(MAKE) package OSES=linux ARCHS=$$($(GO) env GOARCH)
+suite-packages: own-package #: install the packages of this machine's architecture, and run what is in them
 	cd tools/package && $(GO) vet . && $(GO) test -count 1 . $(ARGS)
+
+.PHONY: own-package
+own-package:
+	$(MAKE) package OSES=linux ARCHS=$$($(GO) env GOARCH)
+
+suite-systemd: own-package #: the .deb under a real systemd: start, reload, kill, a lone replica, the tools, removal (root)
+	test/platforms/systemd.sh
+
+suite-docker: own-package #: the image and Compose under a Docker daemon of its own (root)
+	test/platforms/docker.sh
+
+suite-arm64: programs #: one store, killed and opened by turns on this machine and on arm64 under qemu (root)
+	GOARCH=arm64 $(GO) build $(COMPILE) -o $(BIN)/arm64/ ./cmd/mqbroker
+	test/platforms/arm64.sh
 
 # The root of the Kubernetes of the tests is an ordinary user of the machine, who must be able to reach this directory.
 export K8S_HOME ?= /var/tmp/rmq-k8s

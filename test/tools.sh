@@ -4,6 +4,7 @@ set -eu
 wanted="chromium:chromium mkfs.ext4:e2fsprogs /usr/sbin/sshd:openssh-server ssh:openssh-client ip:iproute2 gcc:gcc
 	javac:default-jdk-headless mvn:maven npm:npm pip3:python3-pip"
 [ "${1:-}" != all ] || wanted="$wanted mkfs.xfs:xfsprogs mkfs.btrfs:btrfs-progs cargo:cargo
+	systemd-nspawn:systemd-container iptables:iptables runc:runc qemu-aarch64:qemu-user curl:curl
 	wine:wine wine:wine64 x86_64-w64-mingw32-ld:binutils-mingw-w64-x86-64"
 
 command -v micromamba >/dev/null || echo "make tools: also install micromamba, which fetches SeaweedFS and Kubernetes"

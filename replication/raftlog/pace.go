@@ -31,7 +31,9 @@ func (n *Node) pace(ctx context.Context) error {
 		toMajority, toLeader := n.roundTrips()
 		n.majorityTrip.Store(int64(toMajority))
 		step := pace.Step(max(toMajority, toLeader), n.o.HeartbeatTimeout)
-		if step != int(n.paced.Load()) && !n.o.times.unpaced {
+		// A busy leader has long round trips too, and a hand-over would add to its load.
+		later := step > int(n.paced.Load()) && n.prop.current() != nil && meter.LeaseHolds(toMajority, n.heartbeat())
+		if step != int(n.paced.Load()) && !later && !n.o.times.unpaced {
 			n.repace(ctx, step)
 		}
 		for _, p := range n.net.Known() {

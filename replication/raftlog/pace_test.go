@@ -176,6 +176,33 @@ func TestSlowLinks(t *testing.T) {
 	c.same()
 }
 
+// Proves that a leader does not hand over for round trips that its lease still covers, while its followers lengthen their timeouts.
+func TestLeaderPutsOffLongerTimeouts(t *testing.T) {
+	labtest.Long(t)
+	t.Parallel()
+	const beat, trip = 950 * time.Millisecond, 200 * time.Millisecond
+	c, delays := slowLinks(t)
+	slow := c.adapt
+	c.adapt = func(id string, o *Options) {
+		slow(id, o)
+		o.HeartbeatTimeout = beat
+	}
+	c.startAll()
+	c.send("t", 0, "fast")
+	leader, followers := c.leader(), c.followers()
+	epoch := leader.Status().Epoch
+
+	for _, d := range delays {
+		d.Store(int64(trip / 2))
+	}
+	labtest.Eventually(t, patience, "all have measured the round trips", func() bool {
+		return leader.majorityTrip.Load() >= int64(trip) && min(followers[0].heartbeat(), followers[1].heartbeat()) > beat
+	})
+	c.send("t", 0, "slow")
+	require.Equal(t, epoch, c.leader().Status().Epoch)
+	require.Equal(t, beat, leader.heartbeat())
+}
+
 // Proves that one slow member has longer timeouts alone.
 func TestSlowMember(t *testing.T) {
 	t.Parallel()

@@ -37,6 +37,9 @@ func (p *Pace) Step(trip, beat time.Duration) int {
 	return p.step
 }
 
+// LeaseHolds reports whether a leader with this heartbeat timeout keeps its lease, though with less margin than [Pace] asks for.
+func LeaseHolds(trip, beat time.Duration) bool { return 2*trip <= beat }
+
 // paceFor returns the number of times that beat must be doubled to cover trip with its margin.
 func paceFor(trip, beat time.Duration) int {
 	step := 0

@@ -81,6 +81,7 @@ func start(t *testing.T, repl string, limit int64) *mix {
 		m.groups = append(m.groups, confine(t, n, limit))
 	}
 	require.NoError(t, m.cluster.Launch(ctx))
+	t.Cleanup(func() { m.showWarnings(t) })
 	leader, err := m.cluster.Leader(ctx)
 	require.NoError(t, err)
 	require.Contains(t, leader.Output(), fmt.Sprintf(`msg="memory limit" bytes=%d from="cgroup`, limit))
@@ -102,6 +103,17 @@ func start(t *testing.T, repl string, limit int64) *mix {
 	require.NoError(t, err)
 	m.largePos = id.Pos
 	return m
+}
+
+// showWarnings prints the first warnings of each broker after a failure.
+func (m *mix) showWarnings(t *testing.T) {
+	if !t.Failed() {
+		return
+	}
+	warning := regexp.MustCompile(`(?m)^.*level=(WARN|ERROR).{0,300}`)
+	for _, n := range m.cluster.Nodes {
+		t.Logf("%s:\n%s", n.ID, strings.Join(warning.FindAllString(n.Output(), 100), "\n"))
+	}
 }
 
 func (m *mix) link(ctx context.Context, t *testing.T) link {

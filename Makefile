@@ -94,7 +94,7 @@ CI_SUITES  = drills hardening soak matrix corruption conformance interop-store i
 CI_BETWEEN = lint api race-build suite-client-sim suite-explore suite-sweep
 
 ci: generated ## what CI runs after make test: test-long, lint, api, and the short form of some suites
-	@SHORT=1 BETWEEN='$(CI_BETWEEN)' test/parts.sh "" test-long $(CI_SUITES:%=suite-%)
+	@SHORT=1 AHEAD=interop-programs BETWEEN='$(CI_BETWEEN)' test/parts.sh "" test-long $(CI_SUITES:%=suite-%)
 	@$(clean-tree)
 
 release-check: ## every suite in full, for many hours; it resumes until the commit changes

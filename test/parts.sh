@@ -1,15 +1,32 @@
 #!/bin/sh
 # parts.sh DIR TARGET... makes each target, also after a failure, and lists their times.
 # Unless DIR is "", it records there which have passed, and leaves those out the next time.
-# The targets in BETWEEN run beside all but the first, at a low priority. Their output comes last.
+# At a low priority, the targets in AHEAD run beside the first, and those in BETWEEN beside all others.
 set -u
 passed=$1
 shift
 summary=
 code=0
+ahead=${AHEAD:-}
 between=${BETWEEN:-}
-unset BETWEEN
+unset AHEAD BETWEEN
+log=$(mktemp)
+trap 'rm -f "$log"' EXIT
 lane=
+# next_lane TARGETS waits for the targets that run beside the parts, prints their output, and starts these.
+next_lane() {
+	if [ -n "$lane" ]; then
+		wait "$lane" || code=1
+		cat "$log"
+		lane=
+	fi
+	if [ -n "$1" ]; then
+		nice -n 15 "$0" "$passed" $1 >"$log" 2>&1 &
+		lane=$!
+	fi
+}
+
+next_lane "$ahead"
 for part; do
 	began=$(date +%s)
 	if [ -n "$passed" ] && [ -e "$passed/$part" ]; then
@@ -25,16 +42,8 @@ for part; do
 	echo "$line"
 	summary="$summary
 $line"
-	if [ -n "$between" ] && [ -z "$lane" ]; then
-		log=$(mktemp)
-		trap 'rm -f "$log"' EXIT
-		nice -n 15 "$0" "$passed" $between >"$log" 2>&1 &
-		lane=$!
-	fi
+	[ "$part" != "$1" ] || next_lane "$between"
 done
-if [ -n "$lane" ]; then
-	wait "$lane" || code=1
-	cat "$log"
-fi
+next_lane ""
 echo "$summary"
 exit $code

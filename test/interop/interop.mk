@@ -49,7 +49,9 @@ $(WIRE_FIVE)/target/rust: $(WIRE_FIVE)/client.rs $(WIRE_FIVE)/Cargo.toml
 		echo "interop: the Rust client of RocketMQ 5 is LEFT OUT: it needs cargo"
 	@test ! -d $@ || touch $@
 
-.PHONY: interop-goldens interop-ha-goldens interop-frames-goldens
+.PHONY: interop-programs interop-goldens interop-ha-goldens interop-frames-goldens
+
+interop-programs: peer-seaweedfs $(STORE_CLASSES) $(FRAMES_CLASSES) $(JAVA_CLIENTS) $(JAVA_SERVERS) $(FIVE_CLIENTS)
 
 interop-goldens: # let Apache write the sample directories of test/compat anew
 	$(MAKE) suite NAME=interop-store SHORT=1 ARGS='-run TestGoldens -regenerate'

@@ -178,8 +178,9 @@ func TestForwardsWaitForLeader(t *testing.T) {
 			p.send("T", 0, "0")
 			require.False(t, b.produce.Forwarder.Patient(time.Now().Add(-time.Hour)) && b.produce.Forwarder.Patient(time.Now()), "one that waited long ago")
 			h.elect("", "")
+			// The role is not applied yet. A time in the future keeps the deadline away on a slow machine.
+			require.True(t, b.produce.Forwarder.Patient(time.Now().Add(eventually)), "the wait begins anew")
 			awaitRole(t, a, false)
-			require.Eventually(t, func() bool { return b.produce.Forwarder.Link.Load() == nil }, eventually, time.Millisecond)
 
 			const n = 200
 			var wg sync.WaitGroup

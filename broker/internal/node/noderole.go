@@ -38,6 +38,7 @@ type roles struct {
 	deposed    *replication.Status // the newest without the lead, until NextRole is called
 	leaderless time.Time           // since when no leader is known; zero while one is
 	cutOff     bool                // see CutOff
+	changes    int64               // see LeaderChanges
 }
 
 // Role returns the last status that the log has reported. Its peers and positions are as of that report.
@@ -81,6 +82,9 @@ func (n *Node) ReportRole(st replication.Status) {
 	}
 	ousted := n.roles.status.Role == replication.Leader && time.Since(n.roles.yielded) >= yieldTime
 	n.roles.cutOff = st.Client == "" && st.Role != replication.Leader && (n.roles.cutOff || ousted && st.Mode.Properties().Consensus())
+	if was := &n.roles.status; was.Client != st.Client || st.Client != "" && (was.Epoch != st.Epoch || was.Role != st.Role) {
+		n.roles.changes++
+	}
 	n.roles.status = st
 	n.roles.known = true
 	n.roles.mu.Unlock()
@@ -111,6 +115,13 @@ func (n *Node) CutOff() bool {
 	n.roles.mu.Lock()
 	defer n.roles.mu.Unlock()
 	return n.roles.cutOff
+}
+
+// LeaderChanges counts the reports in which a leader came or went. An election without a winner does not count.
+func (n *Node) LeaderChanges() int64 {
+	n.roles.mu.Lock()
+	defer n.roles.mu.Unlock()
+	return n.roles.changes
 }
 
 // FirstRole sets the first status, unless a report has already come: reports arrive on other goroutines.

@@ -38,6 +38,7 @@ type forwarder struct {
 
 	Mu      sync.Mutex
 	Since   time.Time // when the first send began to wait for a leader; zero while none waits
+	changes int64     // Node.LeaderChanges at that time
 	led     bool      // there was a leader at the last call of follow
 	refused refusedBy // the latest refusal, see doubts
 	Reached time.Time // when this node last led or had a connection to the leader; zero: never
@@ -268,8 +269,10 @@ func (f *forwarder) Patient(now time.Time) bool {
 	}
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
-	if f.Since.IsZero() {
+	// A send that began to wait just as a leader was found leaves its time behind, which must not shorten the next wait.
+	if changes := f.svc.LeaderChanges(); f.Since.IsZero() || f.changes != changes {
 		f.Since = now
+		f.changes = changes
 	}
 	return !f.closed && now.Sub(f.Since) < rpc.LeaderWait
 }
@@ -337,12 +340,9 @@ func (f *forwarder) follow(st replication.Status) {
 	}
 	run.Wake(f.news)
 
-	// A send that began to wait just as a leader was found may have set f.since again. Clear it, or it would shorten
-	// the next wait, when this leader is lost.
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
 	if f.led || st.Client != "" {
-		f.Since = time.Time{}
 		f.rejections.End()
 	}
 	f.led = st.Client != ""

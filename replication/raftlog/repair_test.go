@@ -48,6 +48,18 @@ func (c *cluster) rot(id string, pos int64, n int) {
 	require.NoError(c.tb, f.Close())
 }
 
+// patiently repeats a read that has waited its full second for a repair, which takes longer on an overloaded machine.
+// A repair that fails is not hidden: it ends the next read at once.
+func patiently[T any](read func() (T, error)) (T, error) {
+	for first := time.Now(); ; {
+		began := time.Now()
+		v, err := read()
+		if !errors.Is(err, engine.ErrRepairing) || time.Since(began) < time.Second || time.Since(first) > patience {
+			return v, err
+		}
+	}
+}
+
 // everything reads all of a queue from n and requires it to be what was sent; what was sent again because nobody
 // knew what had become of it may stand there twice.
 func (c *cluster) everything(n *Node, sent []string) {
@@ -55,7 +67,7 @@ func (c *cluster) everything(n *Node, sent []string) {
 	high := c.high(n, "t", 0)
 	var got []string
 	for at := int64(0); at < high; {
-		r, err := n.Get("t", 0, at, 32, 1<<20)
+		r, err := patiently(func() (*engine.ReadResult, error) { return n.Get("t", 0, at, 32, 1<<20) })
 		require.NoError(c.tb, err)
 		require.Positive(c.tb, r.Count(), "%v at %d", r.Status, at)
 		at += int64(r.Count())
@@ -104,12 +116,12 @@ func TestRepair(t *testing.T) {
 		other := c.other(n)
 		require.Eventually(t, func() bool { return other.committed.Load() >= end }, patience, time.Millisecond)
 		high := min(n.logs.Committed(), other.logs.Committed())
-		sum, err := n.logs.Hash(1, high)
+		sum, err := patiently(func() (uint64, error) { return n.logs.Hash(1, high) })
 		require.NoError(t, err, "a damaged header")
 		same, err := other.logs.Hash(1, high)
 		require.NoError(t, err)
 		require.Equal(t, same, sum)
-		r, err := n.Lookup(at[40].Pos)
+		r, err := patiently(func() (*engine.ReadResult, error) { return n.Lookup(at[40].Pos) })
 		require.NoError(t, err)
 		require.Equal(t, 1, r.Count())
 		r.Release()

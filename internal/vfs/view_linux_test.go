@@ -47,9 +47,13 @@ func TestViewLoad(t *testing.T) {
 				_ = unix.Getrusage(unix.RUSAGE_THREAD, &after)
 			}
 			require.NoError(t, load(v.(*osView), extents))
+			for _, e := range extents {
+				require.True(t, v.(*osView).allResident(e), "%v is loaded", e)
+			}
 			require.NoError(t, CatchFault(touch))
 			require.Equal(t, 2*len(extents), sum)
-			require.Equal(t, before.Majflt, after.Majflt)
+			// Linux also counts a fault as major if it only had to wait for a lock.
+			require.Equal(t, before.Inblock, after.Inblock, "blocks read from the disk")
 
 			require.NoError(t, f.Truncate(size/2))
 			require.Error(t, load(v.(*osView), extents))

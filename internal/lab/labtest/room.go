@@ -37,5 +37,24 @@ func InMemory() {
 	}
 	if probe, err := os.MkdirTemp(dir, ""); err == nil && os.Remove(probe) == nil {
 		_ = os.Setenv("TMPDIR", dir) // the name is valid
+		vfs.OS = sparse{vfs.OS}
 	}
+}
+
+// sparse reserves no blocks. tmpfs would allocate and free each page of a segment, of which a test uses a few.
+type sparse struct{ vfs.FS }
+
+func (fsys sparse) OpenFile(name string, flag int, perm os.FileMode) (vfs.File, error) {
+	f, err := fsys.FS.OpenFile(name, flag, perm)
+	if err != nil {
+		return nil, err
+	}
+	return sparseFile{f}, nil
+}
+
+type sparseFile struct{ vfs.File }
+
+func (f sparseFile) Allocate(off, n int64) error {
+	last := min(n, 1) // sets the size
+	return f.File.Allocate(off+n-last, last)
 }

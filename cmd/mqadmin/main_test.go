@@ -24,6 +24,7 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/daemon"
+	"rmq/internal/lab/labtest"
 	"rmq/message"
 )
 
@@ -42,6 +43,7 @@ func options(dir string) engine.Options {
 // The commands do what their help says: exit codes, what stands on stdout and on stderr, what is left in
 // directories. Scripts are in testdata/script.
 func TestScripts(t *testing.T) {
+	labtest.Long(t)
 	testscript.Run(t, testscript.Params{
 		Dir: filepath.Join("testdata", "script"),
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){

@@ -23,7 +23,10 @@ func TestMain(m *testing.M) {
 
 // The command does what its help says: exit codes, what stands on stdout and on stderr, what is left in
 // files. Scripts are in testdata/script.
-func TestScripts(t *testing.T) { script.Run(t) }
+func TestScripts(t *testing.T) {
+	labtest.Long(t)
+	script.Run(t)
+}
 
 // Proves that systemd starts a broker again after a crash, and after a start that may succeed later.
 func TestUnit(t *testing.T) {

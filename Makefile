@@ -82,9 +82,10 @@ PACKAGES_windows = ./auth ./filter ./message ./engine/format ./engine/internal/l
 PACKAGES_darwin  = $(PACKAGES_windows) ./engine ./engine/internal/... ./engine/mappedfile ./remoting ./broker ./client ./namesrv
 SYSTEM_PACKAGES := $(PACKAGES_$(shell $(GO) env GOHOSTOS 2>/dev/null))
 
+# Cached results would skip the random tests, and the cache's check of each file that a test opens costs a tenth of their time.
 test: go-version ## go test ./...: the tests that need no root, git, network or tool
 	$(if $(SYSTEM_PACKAGES),@echo "make test: the tests of other packages need Linux and are skipped")
-	$(GO) test $(GOFLAGS_TEST) $(or $(SYSTEM_PACKAGES),./...)
+	GOGC=400 $(GO) test $(GOFLAGS_TEST) -count=1 $(or $(SYSTEM_PACKAGES),./...)
 
 test-long: go-version ## the tests that make test skips: real programs, sweeps, the manual's commands (needs root and make tools)
 	GO='$(GO)' test/long.sh $(GOFLAGS_TEST)

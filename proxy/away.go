@@ -82,8 +82,8 @@ func (s *Server) queueOf(ctx context.Context, c *client, r *route, topic, group 
 			return b.BrokerName == name
 		})
 		s.routes.mu.Lock()
-		if s.routes.of[topic] == r {
-			s.routes.of[topic] = &without
+		if e := s.routes.of[topic]; e != nil && e.value == r {
+			e.value = &without
 		}
 		s.routes.mu.Unlock()
 		r = &without

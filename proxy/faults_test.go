@@ -318,7 +318,7 @@ func TestGroupsLeaveDeletedTopic(t *testing.T) {
 	a := newPlace(t).start(t)
 	b := newPlace(t, "brokerName", "broker-b").start(t)
 	a.routeTo(t, "kept", a, b)
-	before := a.s.routes.of["kept"]
+	before := a.s.routes.of["kept"].value
 	now := &route{brokers: before.brokers[:1], read: before.read}
 	now.inherit(before)
 	group := "g"

@@ -80,8 +80,8 @@ func isNotAvailable(resp *protocol.Command) bool {
 		bytes.HasPrefix(resp.Remark, []byte("service not available now"))
 }
 
-// brokerAddr returns the address of the node that leads under the name of a broker, for [client.call]. It uses a cached
-// route of the topic that is younger than age.
+// brokerAddr returns the address of the node that leads under the name of a broker, for [client.call]. For age see
+// [memo.get].
 func (s *Server) brokerAddr(
 	ctx context.Context,
 	c *client,

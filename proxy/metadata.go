@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"rmq/auth"
@@ -39,6 +40,14 @@ func (s *Server) query(
 		return err
 	}
 	return protocol.DecodeBody(resp.Body, body)
+}
+
+// silence returns errSilent for an error that is no response of a server, and else nil.
+func silence(err error) error {
+	if err == nil || errors.Is(err, errNoTopic) || errors.As(err, new(*protocol.RemoteError)) {
+		return nil
+	}
+	return errSilent
 }
 
 // signAsNode signs a request with the credentials of the nodes, and reports whether there are any.
@@ -108,16 +117,17 @@ func (s *Server) groupAt(
 	if b.BrokerName == s.broker.Config().BrokerName || len(name) > maxNameBytes {
 		return s.broker.Groups.Get(name)
 	}
-	fetch := func(old *protocol.SubscriptionGroupConfig) *protocol.SubscriptionGroupConfig {
+	fetch := func(ctx context.Context, old *protocol.SubscriptionGroupConfig) (*protocol.SubscriptionGroupConfig, error) {
 		var g protocol.SubscriptionGroupConfig
 		header := protocol.GroupHeader{Group: name}
-		if s.query(ctx, c, b.addr, protocol.RequestGetSubscriptionGroupConfig, header, &g) != nil {
-			return old
+		if err := s.query(ctx, c, b.addr, protocol.RequestGetSubscriptionGroupConfig, header, &g); err != nil {
+			return old, silence(err)
 		}
-		return &g
+		return &g, nil
 	}
-	return s.groups.get(b.BrokerName+" "+name, groupAge, fetch)
+	g, _ := s.groups.get(ctx, s.group, b.BrokerName+" "+name, groupAge, fetch)
+	return g
 }
 
-// groupAge is the time after which a change of a group at another broker takes effect here.
+// groupAge is the age at which the configuration of a group at another broker is refreshed.
 const groupAge = time.Second

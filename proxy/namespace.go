@@ -49,7 +49,7 @@ func resourceOf(namespace, topic string) *v2.Resource {
 	return &v2.Resource{ResourceNamespace: namespace, Name: prefix + rest}
 }
 
-// topicName returns the name of a topic at the brokers. It relies on what it has learnt less than age ago.
+// topicName returns the name of a topic at the brokers. For age see [memo.get].
 func (c *client) topicName(ctx context.Context, topic *v2.Resource, age time.Duration) string {
 	s := c.s
 	plain := topic.GetName()
@@ -58,19 +58,19 @@ func (c *client) topicName(ctx context.Context, topic *v2.Resource, age time.Dur
 		return scoped
 	}
 
-	found := s.scopes.get(scoped, age, func(old scope) scope {
+	found, _ := s.scopes.get(ctx, s.group, scoped, age, func(ctx context.Context, old scope) (scope, error) {
 		exists, err := s.exists(ctx, c, scoped, age)
 		switch {
 		case exists:
-			return scope{seen: time.Now()}
+			return scope{seen: time.Now()}, nil
 		case err != nil, time.Since(old.seen) < awayTime:
 			// A topic whose brokers are down has no route. Its messages must not go to another topic meanwhile.
-			return old
+			return old, silence(err)
 		}
 		if exists, err = s.exists(ctx, c, plain, age); err != nil {
-			return old
+			return old, silence(err)
 		}
-		return scope{ignored: exists}
+		return scope{ignored: exists}, nil
 	})
 	if !found.ignored {
 		return scoped

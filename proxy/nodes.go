@@ -73,7 +73,7 @@ func (s *Server) addresses(ctx context.Context, c *client, b *brokerQueues) (all
 		if !slices.Contains(b.nodes, addr) {
 			age += nodeGrace
 		}
-		port := s.nodes.ports.get(addr, age, func(old int) int {
+		port, _ := s.nodes.ports.get(ctx, s.group, addr, age, func(ctx context.Context, old int) (int, error) {
 			return s.portOf(ctx, c, addr, old)
 		})
 		if port != 0 {
@@ -84,14 +84,14 @@ func (s *Server) addresses(ctx context.Context, c *client, b *brokerQueues) (all
 }
 
 // portOf asks a node for its gRPC port. It returns old if the node does not answer.
-func (s *Server) portOf(ctx context.Context, c *client, addr string, old int) int {
+func (s *Server) portOf(ctx context.Context, c *client, addr string, old int) (int, error) {
 	var table protocol.KVTable
 	header := protocol.RuntimeInfoHeader{ReplicationOnly: true}
-	if s.query(ctx, c, addr, protocol.RequestGetBrokerRuntimeInfo, header, &table) != nil {
-		return old
+	if err := s.query(ctx, c, addr, protocol.RequestGetBrokerRuntimeInfo, header, &table); err != nil {
+		return old, silence(err)
 	}
 	port, _ := strconv.Atoi(table.Table["grpcServerPort"]) // 0 for a node of an earlier version
-	return port
+	return port, nil
 }
 
 // endpoints returns the endpoints of each broker of a route, for a client that has called via.

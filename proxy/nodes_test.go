@@ -38,7 +38,10 @@ func TestEndpointsOfGroup(t *testing.T) {
 	own := r.s.Addr().String()
 	b := brokerQueues{QueueData: protocol.QueueData{BrokerName: "broker-a"}, nodes: []string{"127.0.0.1:1", "127.0.0.2:1"}}
 	known := time.Now().Add(time.Hour)
-	r.s.nodes.ports.of = map[string]memoEntry[int]{b.nodes[0]: {r.s.Addr().(*net.TCPAddr).Port, known}, b.nodes[1]: {8081, known}}
+	r.s.nodes.ports.of = map[string]*memoEntry[int]{
+		b.nodes[0]: {value: r.s.Addr().(*net.TCPAddr).Port, read: known},
+		b.nodes[1]: {value: 8081, read: known},
+	}
 	both := []string{own, "127.0.0.2:8081"}
 
 	for _, c := range []struct {

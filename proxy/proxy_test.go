@@ -140,9 +140,10 @@ func (r *running) routeTo(t *testing.T, name string, brokers ...*running) {
 		}
 		known.brokers = append(known.brokers, b)
 	}
+	r.s.routes.noteLeaders(known)
 	r.s.routes.mu.Lock()
 	defer r.s.routes.mu.Unlock()
-	r.s.routes.put(name, known)
+	*r.s.routes.entry(name) = memoEntry[*route]{value: known, read: known.read}
 }
 
 func named(name string) *v2.Resource { return &v2.Resource{Name: name} }

@@ -189,9 +189,9 @@ func (s *Server) hasRetryTopic(ctx context.Context, c *client, broker, topic str
 		return s.broker.Topics.Get(topic) != nil
 	}
 	// The cache of routes does not keep that a topic has none, which is the usual case here.
-	r := s.retryTopics.get(topic, routeAge, func(*route) *route {
-		r, _ := s.find(ctx, c, topic, routeAge)
-		return r
+	r, _ := s.retryTopics.get(ctx, s.group, topic, routeAge, func(ctx context.Context, _ *route) (*route, error) {
+		r, err := s.find(ctx, c, topic, routeAge)
+		return r, silence(err)
 	})
 	return r != nil && slices.ContainsFunc(r.brokers, func(b brokerQueues) bool {
 		return b.BrokerName == broker

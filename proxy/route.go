@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -53,16 +52,14 @@ func (r *route) writable() (all []queueRef) {
 
 // routes is the cache of routes, by topic.
 type routes struct {
-	mu      sync.Mutex
-	of      map[string]*route
-	leaders map[string]string // by the name of a broker, see lastLeader
+	memo[*route]
+	leaders map[string]string // by the name of a broker, see lastLeader; under the lock of the memo
 	server  atomic.Int32      // the name server to ask first, modulo their number
 	turn    uint32            // counts sends, for the round robin over queues; accessed atomically
 }
 
 const (
-	routeAge    = 5 * time.Second // the oldest route for a send; QueryRoute always fetches a new one
-	maxRoutes   = 20_000          // at this size the cache is emptied
+	routeAge    = 5 * time.Second // at which the route of a send is refreshed; QueryRoute always asks for a new one
 	routeWait   = 2 * time.Second // for the name servers
 	template    = "TBW102"        // new topics are modelled on it
 	firstQueues = 4               // of a topic that its first message creates
@@ -71,41 +68,36 @@ const (
 // errNoTopic reports that a topic has no route, as opposed to a name server that does not answer.
 var errNoTopic = errors.New("no route")
 
-// find returns the route of a topic, not older than age.
+// find returns the route of a topic. For age see [memo.get].
 func (s *Server) find(ctx context.Context, c *client, topic string, age time.Duration) (*route, error) {
 	if len(topic) > maxNameBytes {
 		return nil, errNoTopic
 	}
-	s.routes.mu.Lock()
-	old := s.routes.of[topic]
-	s.routes.mu.Unlock()
-	if old != nil && time.Since(old.read) < age {
-		return old, nil
+	if r, ok := s.routes.fresh(topic, age); ok {
+		return r, nil
 	}
-
-	r, err := s.ask(ctx, c, topic)
-	if err != nil && old != nil && !errors.Is(err, errNoTopic) {
-		// No name server answers. The brokers are most likely where they were.
-		return old, nil
-	}
+	r, err := s.routes.get(ctx, s.group, topic, age, func(ctx context.Context, old *route) (*route, error) {
+		r, err := s.ask(ctx, c, topic)
+		switch {
+		case err == nil:
+			r.read = time.Now()
+			r.inherit(old)
+			s.routes.noteLeaders(r)
+			return r, nil
+		case old != nil && !errors.Is(err, errNoTopic):
+			return old, errSilent // the brokers are most likely where they were
+		}
+		return old, err
+	})
 	if err != nil {
 		return nil, err
 	}
-	r.read = time.Now()
-	r.inherit(old)
-
-	s.routes.mu.Lock()
-	defer s.routes.mu.Unlock()
-	s.routes.put(topic, r)
 	return r, nil
 }
 
-// put stores the route of a topic. rs.mu must be held.
-func (rs *routes) put(topic string, r *route) {
-	if len(rs.of) >= maxRoutes {
-		clear(rs.of)
-	}
-	rs.of[topic] = r
+func (rs *routes) noteLeaders(r *route) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
 	for i := range r.brokers {
 		rs.leaders[r.brokers[i].BrokerName] = r.brokers[i].addr
 	}

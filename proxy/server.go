@@ -151,7 +151,6 @@ func newServer(ctx context.Context, b *broker.Broker, l net.Listener, log *slog.
 		conns:    map[net.Conn]*connection{},
 		hosts:    map[netip.Addr]*memory.Holder{},
 	}
-	s.routes.of = map[string]*route{}
 	s.routes.leaders = map[string]string{}
 	// The connections and the goroutines outlive ctx: Shutdown ends them.
 	s.out, err = remoting.NewClient(context.WithoutCancel(ctx), remoting.ClientOptions{

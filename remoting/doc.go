@@ -31,6 +31,7 @@
 //	socket_linux sealed_linux    TCP by its descriptor, and the same with TLS
 //	readloop_linux hangup_linux  one read for each request; the ends of connections that this would miss
 //	stream socket_plain tls      any net.Conn; TCP on other systems and with the build tag plain; the handshake
+//	pipe                         a connection within the process
 //	syscalls_*                   the reads and writes of a descriptor
 //
 // # TLS

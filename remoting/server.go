@@ -221,21 +221,12 @@ func (s *Server) ServeInProcess(nc net.Conn, listener string) error {
 // Connect returns the client's end of a new connection within the process. The handler sees from as the address of its
 // peer. RequireTLS does not apply.
 func (s *Server) Connect(from net.Addr, listener string) (net.Conn, error) {
-	near, far := net.Pipe()
-	if err := s.ServeInProcess(&onBehalf{Conn: far, from: from}, listener); err != nil {
+	near, far := newPipe(from)
+	if err := s.ServeInProcess(far, listener); err != nil {
 		return nil, errors.Join(err, near.Close())
 	}
 	return near, nil
 }
-
-// onBehalf is the server's end of a connection within the process.
-type onBehalf struct {
-	net.Conn
-	from net.Addr
-}
-
-// RemoteAddr returns the address of the client for which the connection was made.
-func (c *onBehalf) RemoteAddr() net.Addr { return c.from }
 
 func (s *Server) serveConn(nc net.Conn, listener string, inProcess bool, sp *spare) error {
 	c, err := newConn(&s.ep, nc, listener)

@@ -8,7 +8,7 @@ import (
 // streamBytes is the most written at once, so that a peer that reads slowly is seen to read.
 const streamBytes = 64 << 10
 
-// stream drives any net.Conn: the pipes of tests, and TCP without the tuned socket. Its reader waits with a small
+// stream drives any net.Conn: pipes, and TCP without the tuned socket. Its reader waits with a small
 // buffer of its own, and its writer may wait for the peer.
 type stream struct {
 	conn net.Conn
@@ -44,7 +44,8 @@ func pending(n int, err error) error {
 }
 
 func (s *stream) write(o *outbox, wait bool) (blocked bool, err error) {
-	if !wait {
+	local, _ := s.conn.(*pipe)
+	if !wait && (local == nil || len(o.payloads) > 0) {
 		// A net.Conn cannot try a write without waiting, so leave all of o to a goroutine that may wait.
 		return true, nil
 	}
@@ -60,7 +61,12 @@ func (s *stream) write(o *outbox, wait bool) (blocked bool, err error) {
 			return false, nil
 		}
 		b := iov[0]
-		n, err := s.conn.Write(b[:min(len(b), streamBytes)])
+		n := len(b)
+		if wait {
+			n, err = s.conn.Write(b[:min(n, streamBytes)])
+		} else if !local.tryWrite(b) {
+			return true, nil
+		}
 		s.c.stats.writes.Add(1)
 		o.wrote(n)
 		s.c.wrote(n)

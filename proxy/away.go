@@ -63,8 +63,7 @@ func (r *route) queueOf(group string) queueRef {
 			return strings.Compare(a.BrokerName, b.BrokerName)
 		})
 	}
-	queues := whole.writable()
-	return queues[message.QueueOfKey(group, len(queues))]
+	return whole.queue(message.QueueOfKey(group, whole.writable()))
 }
 
 // queueOf is [route.queueOf] without the brokers that have left the route because the topic was deleted there. They

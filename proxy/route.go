@@ -36,18 +36,29 @@ type queueRef struct {
 	id     int32
 }
 
-// writable lists the queues that take messages, in an order that depends only on the route.
-func (r *route) writable() (all []queueRef) {
-	for i := range r.brokers {
-		b := &r.brokers[i]
-		if b.Perm&protocol.PermWrite == 0 {
-			continue
-		}
-		for id := range b.WriteQueueNums {
-			all = append(all, queueRef{b, id})
-		}
+// writable returns the number of queues that take messages.
+func (b *brokerQueues) writable() int {
+	if b.Perm&protocol.PermWrite == 0 {
+		return 0
 	}
-	return all
+	return int(max(b.WriteQueueNums, 0))
+}
+
+// writable returns the number of queues that take messages, at all brokers.
+func (r *route) writable() (n int) {
+	for i := range r.brokers {
+		n += r.brokers[i].writable()
+	}
+	return n
+}
+
+// queue returns the n-th of those queues, in an order that depends only on the route.
+func (r *route) queue(n int) queueRef {
+	i := 0
+	for ; n >= r.brokers[i].writable(); i++ {
+		n -= r.brokers[i].writable()
+	}
+	return queueRef{&r.brokers[i], int32(n)}
 }
 
 // routes is the cache of routes, by topic.

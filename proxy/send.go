@@ -146,8 +146,8 @@ func (s *Server) checkBatch(all []*v2.Message) *v2.Status {
 		return statusf(v2.Code_MESSAGE_CORRUPTED, "the request has no message")
 	}
 	topic := all[0].GetTopic()
-	for _, m := range all {
-		if !proto.Equal(m.GetTopic(), topic) {
+	for i, m := range all {
+		if i > 0 && !proto.Equal(m.GetTopic(), topic) {
 			return statusf(v2.Code_MESSAGE_CORRUPTED, "the messages of one request go to one topic, not to %.300s and %.300s",
 				topic.GetName(), m.GetTopic().GetName())
 		}
@@ -292,12 +292,12 @@ func (s *Server) sendOne(
 	}
 
 	queues := r.writable()
-	if len(queues) == 0 {
+	if queues == 0 {
 		st := statusf(v2.Code_FORBIDDEN, "the topic %s has no queue to write, or no broker that leads", topic)
 		return &v2.SendResultEntry{Status: st}
 	}
 	turn := atomic.AddUint32(&s.routes.turn, 1)
-	q := queues[int(turn)%len(queues)]
+	q := r.queue(int(turn) % queues)
 	if key := orderKey(p); key != "" {
 		q = s.queueOf(ctx, c, r, topic, key)
 	}
@@ -338,7 +338,8 @@ func (s *Server) sendOne(
 func sendRequest(topic string, queue int32, m *v2.Message) *protocol.Command {
 	p := m.SystemProperties
 	var flags message.SysFlag
-	var props message.Properties
+	const usualBytes = 256 // stays on the stack
+	props := make(message.Properties, 0, usualBytes)
 	add := func(name, value string) {
 		props = message.AppendProperty(props, name, value)
 	}

@@ -259,7 +259,7 @@ func (c *Command) GetString(key string) string {
 
 // Add appends an ext field; both texts are copied. It does not look for an earlier one of that name.
 func (c *Command) Add(key, value string) {
-	at := len(c.scratch)
+	at := c.begin()
 	c.scratch = append(c.scratch, key...)
 	mid := len(c.scratch)
 	c.scratch = append(c.scratch, value...)
@@ -268,7 +268,7 @@ func (c *Command) Add(key, value string) {
 
 // AddBytes is [Command.Add] for a value in bytes.
 func (c *Command) AddBytes(key string, value []byte) {
-	at := len(c.scratch)
+	at := c.begin()
 	c.scratch = append(c.scratch, key...)
 	mid := len(c.scratch)
 	c.scratch = append(c.scratch, value...)
@@ -277,7 +277,7 @@ func (c *Command) AddBytes(key string, value []byte) {
 
 // AddInt is [Command.Add] for a number.
 func (c *Command) AddInt(key string, value int64) {
-	at := len(c.scratch)
+	at := c.begin()
 	c.scratch = append(c.scratch, key...)
 	mid := len(c.scratch)
 	c.scratch = strconv.AppendInt(c.scratch, value, 10)
@@ -292,6 +292,20 @@ func (c *Command) AddBool(key string, value bool) {
 // Remove takes out every ext field of that name.
 func (c *Command) Remove(key string) {
 	c.Ext = slices.DeleteFunc(c.Ext, func(f Field) bool { return string(f.Key) == key })
+}
+
+// begin returns where the next field begins in scratch. Growing from nothing would take a dozen allocations for a header.
+func (c *Command) begin() int {
+	const usualFields, usualBytes = 14, 288
+	if cap(c.scratch) == 0 && cap(c.Ext) == 0 {
+		room := new(struct {
+			ext     [usualFields]Field
+			scratch [usualBytes]byte
+		})
+		c.Ext = room.ext[:0]
+		c.scratch = room.scratch[:0]
+	}
+	return len(c.scratch)
 }
 
 // field adds the ext field at the end of scratch: its key begins at at, its value at mid.

@@ -22,13 +22,22 @@ type Saver struct {
 
 	Changes atomic.Int64 // so far
 
-	Mu     sync.Mutex // held over the I/O of a save
-	saved  int64      // changes that the last good save covers
-	others int64      // changes without a line, when the last save began
+	round atomic.Pointer[saveRound] // nil unless a save is under way
+
+	Mu     sync.Mutex   // held over the I/O of a save
+	saved  atomic.Int64 // changes that the last good save covers; set under Mu
+	others int64        // changes without a line, when the last save began
 
 	lining sync.Mutex // guards lines and lined
 	lines  []byte     // changes since the last save, in the form of appendChange
 	lined  int64      // changes so far that have a line
+}
+
+// saveRound is one save. Others wait for its end, not for Mu: the next save would take that before all of them have seen the
+// outcome, and they would wait for another sync.
+type saveRound struct {
+	ended sync.WaitGroup
+	err   error
 }
 
 // Changed counts a change of the table, after it was made.
@@ -75,16 +84,45 @@ func (s *Saver) Dirty() bool {
 	want := s.Changes.Load()
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
-	return s.saved < want
+	return s.saved.Load() < want
 }
 
 // Save returns nil when every change so far is saved. If the table is kept in the log, only the leader saves it. The
 // changes of another node are written if that node comes to lead.
 func (s *Saver) Save() error {
 	want := s.Changes.Load()
+	earlier := s.round.Load()
+	for s.saved.Load() < want {
+		r := s.round.Load()
+		if r == nil {
+			r = &saveRound{}
+			r.ended.Add(1)
+			if s.round.CompareAndSwap(nil, r) {
+				return s.lead(r, want)
+			}
+			continue
+		}
+		// Callers share a failure too. Each attempt of their own could take a whole timeout, one after the other.
+		if r.ended.Wait(); r != earlier && r.err != nil && s.saved.Load() < want {
+			return r.err
+		}
+	}
+	return nil
+}
+
+// lead carries out a round.
+func (s *Saver) lead(r *saveRound, want int64) error {
+	defer r.ended.Done()
+	defer s.round.Store(nil)
+	r.err = s.write(want)
+	return r.err
+}
+
+// write saves all changes, unless the first want of them are saved.
+func (s *Saver) write(want int64) error {
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
-	if s.saved >= want { // an earlier save, perhaps the one that held mu, covers the changes
+	if s.saved.Load() >= want {
 		return nil
 	}
 
@@ -94,7 +132,7 @@ func (s *Saver) Save() error {
 		covers := s.Changes.Load()
 		err := s.Log.Save(s.Name, s.Encode())
 		if err == nil {
-			s.saved = covers
+			s.saved.Store(covers)
 		}
 		return err
 	}
@@ -113,7 +151,7 @@ func (s *Saver) Save() error {
 	}
 	err := tables.write(tables.Table(s.Name), take, s.Encode)
 	if err == nil || reject.Stored(err) {
-		s.saved = covers
+		s.saved.Store(covers)
 	}
 	return err
 }
@@ -129,7 +167,7 @@ func (s *Saver) Adopt(table sync.Locker, replace func()) {
 
 	s.lining.Lock()
 	defer s.lining.Unlock()
-	s.saved = s.Changes.Load()
+	s.saved.Store(s.Changes.Load())
 	s.lines = nil
-	s.others = s.saved - s.lined
+	s.others = s.saved.Load() - s.lined
 }

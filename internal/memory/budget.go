@@ -136,6 +136,9 @@ func (r *Reading) Shrink(bytes int64) {
 	}
 }
 
+// Counted reports whether the quota counts this read. A small one may do without.
+func (r *Reading) Counted() bool { return r.quota != nil }
+
 // End returns the memory. It may be called again.
 func (r *Reading) End() {
 	r.Shrink(0)

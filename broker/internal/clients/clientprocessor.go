@@ -130,6 +130,9 @@ func (svc *Service) consumerHeartbeat(ch ClientChannel, d *protocol.ConsumerData
 		topic := d.SubscriptionDataSet[0].Topic
 		attributes = map[string]string{protocol.AttrLiteTopic: topic}
 	}
+	if svc.meta.Groups.Get(d.GroupName) == nil { // the group and its retry topic are about to be saved
+		defer svc.mux.StepAside(rpc.FamilyHeartbeat).Return()
+	}
 	group := svc.meta.Groups.FindWith(d.GroupName, attributes)
 	if group == nil {
 		return
@@ -238,6 +241,7 @@ func (svc *Service) lockBatch(x *rpc.Exchange, _ *rpc.NoHeader) error {
 		return released
 	})
 
+	defer svc.mux.StepAside(rpc.FamilyAdmin).Return()
 	saveErr := svc.Locks.save()
 	held = svc.Locks.confirm(b.ConsumerGroup, held, b.ClientID, saveErr)
 	return x.Body(protocol.LockBatchResponseBody{LockOKMQSet: held})
@@ -253,6 +257,7 @@ func (svc *Service) unlockBatch(x *rpc.Exchange, _ *rpc.NoHeader) error {
 		svc.leaves(x, membership{group: b.ConsumerGroup, queue: q})
 	}
 	svc.Locks.UnlockBatch(b.ConsumerGroup, b.MQSet, b.ClientID)
+	defer svc.mux.StepAside(rpc.FamilyAdmin).Return()
 	_ = svc.Locks.save() // a failed save is logged and retried
 	return nil
 }

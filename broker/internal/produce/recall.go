@@ -190,6 +190,7 @@ func (svc *Service) recallMessage(x *rpc.Exchange, h *protocol.RecallMessageHead
 
 	no := svc.toTimer(&d)
 	if no == nil {
+		defer svc.mux.StepAside(rpc.FamilySend).Return()
 		no = svc.StoreInternal(&d)
 	}
 	if no != nil {

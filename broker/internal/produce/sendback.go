@@ -11,6 +11,7 @@ import (
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
+	"rmq/broker/internal/rpc"
 	"rmq/message"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -135,6 +136,9 @@ func (svc *Service) takeBack(req *protocol.Command, h *SendBackHeader) *reject.E
 	d.QueueID = rand.Int32N(max(topic.WriteQueueNums, 1))
 	d.V2 = len(topic.TopicName) > message.MaxTopicBytesV1
 	d.StoreHost = svc.StoreHost
+	if r.Bytes <= rpc.AsideBytes/2 && !svc.ColdAt(h.Offset) { // the message and its copy
+		defer svc.mux.StepAside(rpc.FamilySend).Return()
+	}
 	no := svc.putInternal(&d)
 	if no == nil {
 		svc.CountBack(h.Group, &d, names.IsDLQTopic(topic.TopicName))

@@ -156,7 +156,7 @@ func (p *liteCall) Run() {
 	// Messages that were taken are delivered even if a later lite topic has failed.
 	switch {
 	case p.count > 0:
-		if p.save() {
+		if p.save(&reading, false) {
 			p.answer()
 		}
 	case p.beyond > 0:

@@ -89,6 +89,7 @@ func (svc *Service) subscribeLite(x *rpc.Exchange, _ *rpc.NoHeader) error {
 		return err
 	}
 
+	defer svc.mux.StepAside(rpc.FamilyPull).Return()
 	// Save the positions first: another leader must not get a subscription without its start offset.
 	if err := svc.Pops.save(); err != nil {
 		return err

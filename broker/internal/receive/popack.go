@@ -72,6 +72,12 @@ func (s *PopState) save() error {
 	return s.svc.saveState(&s.Saver)
 }
 
+// saveAck is save for a job of [rpc.FamilyAck].
+func (s *PopState) saveAck() error {
+	defer s.svc.mux.StepAside(rpc.FamilyAck).Return()
+	return s.save()
+}
+
 // saveState saves a table of consumers. During a change of leader its error makes clients retry, which is safe for
 // their requests.
 func (svc *Service) saveState(s *tables.Saver) error {
@@ -103,7 +109,7 @@ func (svc *Service) ackMessage(_ *rpc.Exchange, h *protocol.AckMessageHeader) er
 		return errTaken
 	}
 
-	if err := svc.Pops.save(); err != nil {
+	if err := svc.Pops.saveAck(); err != nil {
 		return err
 	}
 	svc.Pops.progress(d.q)
@@ -151,7 +157,7 @@ func (svc *Service) batchAck(x *rpc.Exchange, _ *rpc.NoHeader) error {
 	}
 
 	// One save covers the batch. The valid receipts count even if the answer reports others as outdated.
-	if err := svc.Pops.save(); err != nil {
+	if err := svc.Pops.saveAck(); err != nil {
 		return err
 	}
 	for _, q := range queues {
@@ -198,7 +204,7 @@ func (svc *Service) changeInvisibleTime(x *rpc.Exchange, h *protocol.ChangeInvis
 		return errTaken
 	}
 
-	if err := svc.Pops.save(); err != nil {
+	if err := svc.Pops.saveAck(); err != nil {
 		return err
 	}
 	if d.q.IsLite() {

@@ -17,6 +17,7 @@ import (
 	"rmq/engine"
 	"rmq/internal/background"
 	"rmq/internal/evidence"
+	"rmq/internal/memory"
 	"rmq/internal/quota"
 	"rmq/message"
 	"rmq/remoting"
@@ -294,7 +295,7 @@ func (p *popCall) Run() {
 	// Save the start of a new group even without messages. The next leader would otherwise skip those that arrive until it
 	// takes over.
 	newGroup := p.begun && p.wants == toTake
-	if (p.count > 0 || newGroup) && !p.save() {
+	if (p.count > 0 || newGroup) && !p.save(&reading, onCold) {
 		return
 	}
 	if p.count == 0 {
@@ -369,8 +370,11 @@ func (p *popCall) answerBeyond() {
 }
 
 // save waits until the deliveries of the call are in the log. If that fails, it takes them back.
-func (p *popCall) save() bool {
+func (p *popCall) save(reading *memory.Reading, onCold bool) bool {
 	p.s.notePopped(p.count)
+	if !onCold && (reading.Counted() || p.body.bytes <= rpc.AsideBytes) {
+		defer p.s.svc.mux.StepAside(rpc.FamilyPull).Return()
+	}
 	err := p.s.save()
 	if err != nil {
 		p.takeBack(reject.Of(err))

@@ -2,7 +2,7 @@
 //
 // # Files
 //
-//	mux executor
+//	mux executor aside
 //		routes by request code; the queues and workers of requests that may block
 //	conn permit clientuse
 //		the state of a connection, with a slot for each feature; the rights of its user; whether a stop waits for it

@@ -64,8 +64,8 @@ const lingerWorker = 10 * time.Second
 // maxWorkers is the limit of the configuration keys for numbers of workers.
 const maxWorkers = 65536
 
-// executor runs jobs on at most workers goroutines. They start and end with the work, so an idle executor has none.
-// At most capacity jobs wait. Safe for concurrent use.
+// executor runs jobs on at most workers goroutines, and those that have stepped aside. They start and end with the work, so
+// an idle executor has none. At most capacity jobs wait. Safe for concurrent use.
 type executor struct {
 	name  string
 	Limit func() time.Duration // how long a job may wait; nil or 0: forever
@@ -73,11 +73,12 @@ type executor struct {
 	wake  chan struct{} // carries a token for each idle worker that is to look at the queue again
 
 	mu       sync.Mutex
-	Workers  int // the limit of running
+	Workers  int // the limit of active
 	capacity int // the limit of the queue
 	queue    ring[waiting]
 	running  int // workers that exist
 	idle     int // workers that wait on wake and have not been sent a token
+	aside    int // workers whose jobs wait for the log, see [Mux.StepAside]
 	closed   bool
 }
 
@@ -120,12 +121,22 @@ func (e *executor) Submit(j job) bool {
 	}
 
 	e.queue.push(waiting{job: j, since: time.Now()})
+	e.staffAndUnlock()
+	return true
+}
+
+// active returns the number of workers that count against the limit. Called with mu held.
+func (e *executor) active() int { return e.running - e.idle - e.aside }
+
+// staffAndUnlock finds a worker for a queued job, if the limit allows one more.
+func (e *executor) staffAndUnlock() {
 	start := false
 	switch {
+	case e.queue.len() == 0 || e.active() >= e.Workers:
 	case e.idle > 0:
 		e.idle--
 		e.wake <- struct{}{}
-	case e.running < e.Workers:
+	default:
 		e.running++
 		start = true
 	}
@@ -134,7 +145,6 @@ func (e *executor) Submit(j job) bool {
 	if start {
 		e.group.Go(e.name, e.work)
 	}
-	return true
 }
 
 // Offer queues j, or refuses it when the queue is full or closed.
@@ -149,22 +159,13 @@ func (e *executor) work(ctx context.Context) error {
 	var timer *time.Timer
 	for {
 		e.mu.Lock()
-		if e.running > e.Workers {
-			// resize has lowered the limit, so this worker ends. It may have been woken for a job: pass that on.
-			e.running--
-			if e.idle > 0 && e.queue.len() > 0 {
-				e.idle--
-				e.wake <- struct{}{}
+		// Beyond the limit, the other active workers take care of the queue.
+		if e.active() <= e.Workers {
+			if w, ok := e.queue.pop(); ok {
+				e.mu.Unlock()
+				e.runOne(w)
+				continue
 			}
-			e.mu.Unlock()
-			return nil
-		}
-
-		w, ok := e.queue.pop()
-		if ok {
-			e.mu.Unlock()
-			e.runOne(w)
-			continue
 		}
 
 		e.idle++

@@ -109,6 +109,7 @@ func (svc *Service) ackMessage(_ *rpc.Exchange, h *protocol.AckMessageHeader) er
 		return errTaken
 	}
 
+	svc.PopHolds.offer(d.q, true)
 	if err := svc.Pops.saveAck(); err != nil {
 		return err
 	}
@@ -153,6 +154,7 @@ func (svc *Service) batchAck(x *rpc.Exchange, _ *rpc.NoHeader) error {
 		}
 		if q != nil {
 			queues = append(queues, q)
+			svc.PopHolds.offer(q, true)
 		}
 	}
 
@@ -204,6 +206,9 @@ func (svc *Service) changeInvisibleTime(x *rpc.Exchange, h *protocol.ChangeInvis
 		return errTaken
 	}
 
+	if due <= now.UnixMilli() {
+		svc.PopHolds.offer(d.q, false)
+	}
 	if err := svc.Pops.saveAck(); err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"rmq/broker/internal/longpoll"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
+	"rmq/broker/pop"
 	"rmq/engine"
 	"rmq/internal/memory"
 	"rmq/remoting/protocol"
@@ -232,6 +233,40 @@ func (s *popHolds) Waiting(topic, group string, queue int32) (n int32) {
 		}
 	}
 	return n
+}
+
+// offer wakes a held call for a queue that has become deliverable without an arrival. With ordered, only such calls had to wait.
+//
+// The change need not be saved yet: the log gets it before the delivery, whose response waits for both.
+func (s *popHolds) offer(q *pop.Queue, ordered bool) {
+	wants := func(p *popCall) bool {
+		return (p.h.Order || !ordered) && (p.h.QueueID < 0 || p.h.QueueID == q.ID)
+	}
+	if q.IsLite() || !s.holds(q.Topic, q.Group, wants) {
+		return
+	}
+
+	pops := s.svc.Pops
+	if _, high, _ := s.svc.Store.QueueRange(q.Topic, q.ID); pops.advance(q, pops.Now()) || high > q.Next() {
+		blocked := q.Blocked()
+		s.wake(q.Topic, q.Group, func(p *popCall) bool { return wants(p) && (!p.h.Order || !blocked) })
+	}
+}
+
+// passOn wakes the next held call of a group after p has filled its response. One wake-up may stand for many messages.
+func (s *popHolds) passOn(p *popCall) {
+	same := func(other *popCall) bool { return other.h.QueueID == p.h.QueueID }
+	if s.holds(p.h.Topic, p.h.ConsumerGroup, same) && p.more() {
+		s.wake(p.h.Topic, p.h.ConsumerGroup, same)
+	}
+}
+
+// holds reports whether match accepts a held call of a group.
+func (s *popHolds) holds(topic, group string, match func(p *popCall) bool) bool {
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
+	t := s.topics[topic]
+	return t != nil && slices.ContainsFunc(t.groups[group], match)
 }
 
 // wake runs the first held call of a group that match accepts.

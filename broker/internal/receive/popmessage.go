@@ -291,6 +291,9 @@ func (p *popCall) Run() {
 
 	p.settle()
 	reading.Shrink(int64(p.body.bytes))
+	if p.wants == toTake && p.count > 0 && p.filled() {
+		svc.PopHolds.passOn(p)
+	}
 
 	// Save the start of a new group even without messages. The next leader would otherwise skip those that arrive until it
 	// takes over.

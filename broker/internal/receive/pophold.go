@@ -27,9 +27,10 @@ type popHolds struct {
 
 // heldTopic has the pops that wait for messages of one topic.
 type heldTopic struct {
-	watched int32                 // the store reports arrivals in the queues with lower ids
-	groups  map[string][]*popCall // oldest first
-	idle    int                   // sweeps since a pop was last added
+	watched int32                   // the store reports arrivals in the queues with lower ids
+	groups  map[string][]*popCall   // oldest first
+	active  map[string]activeQueues // by group, since the last sweep
+	idle    int                     // sweeps since the last long poll
 }
 
 // Limits of the pops that wait.
@@ -167,15 +168,7 @@ func (s *popHolds) hold(p *popCall) {
 		p.refuseWith(pollingFull)
 		return
 	}
-	t := s.topics[topic]
-	if t == nil {
-		t = &heldTopic{groups: map[string][]*popCall{}}
-		s.topics[topic] = t
-	}
-	for ; t.watched < p.filter.Topic.ReadQueueNums; t.watched++ {
-		s.svc.Store.Watch(topic, t.watched)
-	}
-	t.idle = 0
+	t := s.watch(p)
 	t.groups[group] = append(t.groups[group], p)
 	s.Mu.Unlock()
 
@@ -187,15 +180,26 @@ func (s *popHolds) hold(p *popCall) {
 	}
 }
 
+// watch has the store report arrivals in the topic of a call. Called with Mu held.
+func (s *popHolds) watch(p *popCall) *heldTopic {
+	t := s.topics[p.h.Topic]
+	if t == nil {
+		t = &heldTopic{groups: map[string][]*popCall{}, active: map[string]activeQueues{}}
+		s.topics[p.h.Topic] = t
+	}
+	for ; t.watched < p.filter.Topic.ReadQueueNums; t.watched++ {
+		s.svc.Store.Watch(p.h.Topic, t.watched)
+	}
+	t.idle = 0
+	return t
+}
+
 // more reports whether a queue of the call has messages that are new to the group or due for redelivery. A held
 // call may be woken and run meanwhile, so more reads nothing that a run changes, such as ids.
 func (p *popCall) more() bool {
 	now := p.s.Now()
-	first, end := int32(0), p.filter.Topic.ReadQueueNums
-	if p.h.QueueID >= 0 {
-		first, end = p.h.QueueID, p.h.QueueID+1
-	}
-	for id := first; id < end; id++ {
+	var room [usualQueues]int32
+	for _, id := range p.candidates(room[:0], false) {
 		if p.s.isPulled(p.h.ConsumerGroup, p.h.Topic, id) {
 			continue
 		}
@@ -209,6 +213,9 @@ func (p *popCall) more() bool {
 			continue
 		}
 
+		if p.finished(q) {
+			continue
+		}
 		ready := p.s.advance(q, now)
 		blocked := p.h.Order && q.Blocked()
 		if blocked {
@@ -311,6 +318,7 @@ func (s *popHolds) arrive(a *engine.Arrival) (waiting bool) {
 	s.Mu.Lock()
 	var woken []*popCall
 	if t := s.topics[string(a.Topic)]; t != nil {
+		t.activate(a.QueueID)
 		matches := func(p *popCall) bool {
 			inQueue := p.h.QueueID < 0 || p.h.QueueID == a.QueueID
 			return inQueue && p.filter.Takes(a)
@@ -346,6 +354,7 @@ func (s *popHolds) sweep(now time.Time) {
 			}
 		}
 
+		clear(t.active)
 		t.idle++
 		if len(t.groups) == 0 && t.idle > popIdleSweeps {
 			for id := range t.watched {

@@ -445,21 +445,14 @@ func (p *popCall) key(id int32) pop.Key {
 
 // listQueues chooses the order in which the queues are read. It begins at a random one, so that none is always last.
 func (p *popCall) listQueues() {
-	if p.h.QueueID >= 0 {
-		p.ids = []int32{p.h.QueueID}
-		return
-	}
-	n := p.filter.Topic.ReadQueueNums
-	p.ids = p.ids[:0]
-	if p.ranked = p.byPriority(); p.ranked {
-		for id := n - 1; id >= 0; id-- {
-			p.ids = append(p.ids, id)
-		}
-		return
-	}
-	first := rand.Int32N(max(n, 1))
-	for i := range n {
-		p.ids = append(p.ids, (first+i)%n)
+	// The last run has no sweep after it.
+	p.ids = p.candidates(slices.Grow(p.ids[:0], usualQueues), p.poll.Over(time.Now()))
+	slices.Reverse(p.ids)
+	if p.ranked = p.h.QueueID < 0 && p.byPriority(); !p.ranked && len(p.ids) > 1 {
+		// Reversing both parts of a reversed list rotates it.
+		cut := rand.IntN(len(p.ids))
+		slices.Reverse(p.ids[:cut])
+		slices.Reverse(p.ids[cut:])
 	}
 }
 
@@ -505,6 +498,9 @@ func (p *popCall) take(id int32) error {
 	defer q.Turn.Unlock()
 	if p.wants == toTake {
 		s.catchUp(q)
+		if p.finished(q) {
+			return nil
+		}
 	}
 	now := s.Now()
 	s.advance(q, now)

@@ -201,6 +201,7 @@ func TestInterruptedTurn(t *testing.T) {
 
 // A side that does not start is absent and holds no other up. One that cannot be read back ends the run.
 func TestFailingSide(t *testing.T) {
+	labtest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		m := &machine{latency: ms(2, 2, 4), opening: func(side int, _ *fakeTarget) error {
 			return map[int]error{2: &UnsupportedError{"does not start"}}[side]

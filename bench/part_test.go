@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"rmq/internal/lab/labtest"
 	"rmq/message"
 	"rmq/results"
 )
@@ -143,6 +144,7 @@ func TestWindowFullDelays(t *testing.T) {
 
 // Shows that what is never answered counts at its age when the grace is over, as unfinished.
 func TestUnfinishedIsCensored(t *testing.T) {
+	labtest.Long(t)
 	synctest.Test(t, func(t *testing.T) {
 		f := &fakeTarget{}
 		var stuck []*Op

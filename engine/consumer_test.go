@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"rmq/engine/internal/enginetest"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -33,6 +34,7 @@ func requireNext(t *testing.T, c *Consumer, from, to int64) {
 
 // Proves that each consumer gets every message from its last commit on, whatever is trimmed, also after a power cut.
 func TestConsumersAgainstModel(t *testing.T) {
+	labtest.Checks(t, 30)
 	ctx := t.Context()
 	body := func(topic string, offset int64) string { return fmt.Sprint(topic, offset, strings.Repeat(".", 3000)) }
 	rapid.Check(t, func(rt *rapid.T) {

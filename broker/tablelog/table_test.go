@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"rmq/engine"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/internal/virtualtime"
@@ -53,6 +54,7 @@ func fold(t require.TestingT, table *Table, list []string) []string {
 // Proves that every reader has the same table as the writer, whatever happens to the log: it is cut back, loses its end in a power cut,
 // or is opened again. After a power cut the table is one that was written, and no older than the last one that was synced.
 func TestModel(t *testing.T) {
+	labtest.Checks(t, 30)
 	virtualtime.Check(t, func(t *rapid.T) {
 		disk := vfstest.NewHeap()
 		l := openLog(t, disk)

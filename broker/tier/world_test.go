@@ -26,7 +26,10 @@ import (
 	"rmq/message"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	labtest.InMemory()
+	goleak.VerifyTestMain(m)
+}
 
 const (
 	prefix       = "cluster/broker/"

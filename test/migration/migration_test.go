@@ -18,7 +18,10 @@ import (
 	"rmq/replication/raftlog"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	labtest.InMemory()
+	goleak.VerifyTestMain(m)
+}
 
 func recorded(t *testing.T, name string) (string, *Expected) {
 	t.Helper()

@@ -11,10 +11,12 @@ import (
 
 	"rmq/internal/host"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/labtest"
 )
 
 // Proves that only threads with the name of a JVM's compiler count, and that they have priority only in a warm-up.
 func TestCompilers(t *testing.T) {
+	labtest.Long(t)
 	s := &Server{Dir: t.TempDir()}
 	defer func() { require.NoError(t, s.stop()) }()
 	compiler := filepath.Join(t.TempDir(), "C2 CompilerThread0")

@@ -16,6 +16,7 @@ import (
 
 	"rmq/engine/format"
 	"rmq/engine/internal/enginetest"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -272,6 +273,7 @@ func (m *indexMachine) checkBytes(t *rapid.T) {
 // rolls, checkpoints, kills, power cuts, truncation and retention, and that the files of a clean
 // stop are byte for byte those of Apache, the seeded heads of follow-up files among them.
 func TestIndexModel(t *testing.T) {
+	labtest.Checks(t, 30)
 	rapid.Check(t, func(t *rapid.T) {
 		m := &indexMachine{fs: vfstest.NewHeap(), exact: true, saved: -1, clock: time.Unix(1_700_000_000, 0)}
 		require.NoError(t, m.fs.MkdirAll(testIndexDir, 0o755))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 )
@@ -51,6 +52,7 @@ func borrow(c *Cache, pos, n int64) (l *Loan, ok bool) {
 // Proves the bounds for a reader of a terabyte, and of many tiny segments: it gets no bytes beyond them, new windows
 // replace idle ones, and a window in use stays.
 func TestBounds(t *testing.T) {
+	labtest.Long(t)
 	for _, log := range []struct{ segment, step, bytes int64 }{{1 << 30, windowBytes, 1 << 40}, {64 << 10, 64 << 10, 1 << 30}} {
 		c, _ := endless(t, log.segment)
 		busy, _ := borrow(c, 0, 100)

@@ -15,7 +15,10 @@ import (
 	"rmq/test/virtual"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	labtest.InMemory()
+	goleak.VerifyTestMain(m)
+}
 
 // script is a cluster with a producer.
 type script struct {

@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"rmq/engine"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs/vfstest"
 )
 
@@ -407,6 +408,7 @@ func (m *modelLog) checkQueues(t *rapid.T, n *modelNode) {
 // that start again after a snapshot. Nothing durable is lost, frames are the same bytes on both, queues have what is
 // committed and nothing else, acks come with it.
 func TestModel(t *testing.T) {
+	labtest.Checks(t, 30)
 	rapid.Check(t, func(t *rapid.T) {
 		flush := rapid.SampledFrom([]engine.FlushMode{engine.AsyncFlush, engine.SyncFlush}).Draw(t, "flush")
 		m := &modelLog{term: 1, acked: map[uint64]error{}}

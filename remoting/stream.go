@@ -11,17 +11,25 @@ const streamBytes = 64 << 10
 // stream drives any net.Conn: pipes, and TCP without the tuned socket. Its reader waits with a small
 // buffer of its own, and its writer may wait for the peer.
 type stream struct {
-	conn net.Conn
-	c    *Conn
-	idle []byte
+	conn  net.Conn
+	local *pipe // conn, if it is one; it needs no idle buffer
+	c     *Conn
+	idle  []byte
 }
 
 func newStream(conn net.Conn, c *Conn) *stream {
+	if local, ok := conn.(*pipe); ok {
+		return &stream{conn: conn, local: local, c: c}
+	}
 	return &stream{conn: conn, c: c, idle: make([]byte, idleBytes)}
 }
 
 func (s *stream) read() (int, error) {
 	s.c.idle()
+	if s.local != nil {
+		_, _ = s.local.Read(nil) // waits for bytes; the next read repeats an error
+		s.c.borrow()
+	}
 	if in := s.c.in; in != nil {
 		n, err := s.conn.Read(in.b[in.end:])
 		s.c.stats.reads.Add(1)
@@ -44,8 +52,7 @@ func pending(n int, err error) error {
 }
 
 func (s *stream) write(o *outbox, wait bool) (blocked bool, err error) {
-	local, _ := s.conn.(*pipe)
-	if !wait && (local == nil || len(o.payloads) > 0) {
+	if !wait && (s.local == nil || len(o.payloads) > 0) {
 		// A net.Conn cannot try a write without waiting, so leave all of o to a goroutine that may wait.
 		return true, nil
 	}
@@ -64,7 +71,7 @@ func (s *stream) write(o *outbox, wait bool) (blocked bool, err error) {
 		n := len(b)
 		if wait {
 			n, err = s.conn.Write(b[:min(n, streamBytes)])
-		} else if !local.tryWrite(b) {
+		} else if !s.local.tryWrite(b) {
 			return true, nil
 		}
 		s.c.stats.writes.Add(1)

@@ -109,13 +109,13 @@ func readProperties(m *message.Record, out *v2.Message) {
 		case message.PropUniqKey:
 			p.MessageId = value
 		case message.PropTags:
-			p.Tag = &value
+			p.Tag = new(value)
 		case message.PropKeys:
 			p.Keys = keysOf(value, string(m.Properties.Get(propKeySizes)))
 		case propMessageGroup:
-			p.MessageGroup = &value
+			p.MessageGroup = new(value)
 		case message.PropLiteTopic:
-			p.LiteTopic = &value
+			p.LiteTopic = new(value)
 		case message.PropLiteOffset:
 			if n, err := strconv.ParseInt(value, 10, 64); err == nil {
 				p.QueueOffset = &n
@@ -125,7 +125,7 @@ func readProperties(m *message.Record, out *v2.Message) {
 				p.Priority = proto.Int32(int32(n))
 			}
 		case propTrace:
-			p.TraceContext = &value
+			p.TraceContext = new(value)
 		case propBornHost:
 			p.BornHost = value
 		case propTransaction:

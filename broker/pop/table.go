@@ -200,6 +200,8 @@ func (q *Queue) appendHead(dst []byte) []byte {
 
 // appendOpen appends the t lines for messages. all yields them in the order of their offsets.
 func (q *Queue) appendOpen(dst []byte, all iter.Seq[*message]) []byte {
+	const usualBytes = 128
+	dst = slices.Grow(dst, usualBytes)
 	var last *message
 	var from int64 // the first offset of the run that ends with last
 	endRun := func() {
@@ -233,9 +235,13 @@ func (q *Queue) appendOpen(dst []byte, all iter.Seq[*message]) []byte {
 			if newest := q.last[m.holder]; newest.taken == m.taken {
 				name = newest.name
 			}
-			client := m.holder.client()
-			dst = fmt.Appendf(dst, "t %d %d %d -%s -%s ",
-				m.taken, q.t.wallDue(m), m.times, url.QueryEscape(client), url.QueryEscape(name))
+			dst = append(dst, 't')
+			for _, n := range [...]int64{m.taken, q.t.wallDue(m), int64(m.times)} {
+				dst = strconv.AppendInt(append(dst, ' '), n, 10)
+			}
+			dst = append(append(dst, " -"...), url.QueryEscape(m.holder.client())...)
+			dst = append(append(dst, " -"...), url.QueryEscape(name)...)
+			dst = append(dst, ' ')
 		}
 		dst = strconv.AppendInt(dst, m.offset, 10)
 		last = m

@@ -765,10 +765,10 @@ func (p *popCall) add(q *pop.Queue, t *pop.Take, records [][]byte, before []int3
 
 	p.count += int32(len(offsets))
 	p.queues = append(p.queues, q)
-	p.starts = append(p.starts, fmt.Sprintf("0 %d %s", q.ID, offsets[0]))
-	list := strings.Join(offsets, ",")
-	p.offsets = append(p.offsets, fmt.Sprintf("0 %d %s", q.ID, list))
-	p.counts = append(p.counts, fmt.Sprintf("0 %d 0", q.ID))
+	queue := "0 " + strconv.Itoa(int(q.ID)) + " "
+	p.starts = append(p.starts, queue+offsets[0])
+	p.offsets = append(p.offsets, queue+strings.Join(offsets, ","))
+	p.counts = append(p.counts, queue+"0")
 }
 
 // answer sends the messages that the run has found. There must be at least one.

@@ -1,6 +1,7 @@
 package tables
 
 import (
+	"runtime"
 	"sync"
 	"sync/atomic"
 
@@ -114,6 +115,7 @@ func (s *Saver) Save() error {
 func (s *Saver) lead(r *saveRound, want int64) error {
 	defer r.ended.Done()
 	defer s.round.Store(nil)
+	runtime.Gosched() // requests that are runnable can still join, and share the record
 	r.err = s.write(want)
 	return r.err
 }

@@ -2,6 +2,7 @@ package remoting
 
 import (
 	"net"
+	"runtime"
 	"time"
 )
 
@@ -28,6 +29,10 @@ func (s *stream) read() (int, error) {
 	s.c.idle()
 	if s.local != nil {
 		_, _ = s.local.Read(nil) // waits for bytes; the next read repeats an error
+		if s.c.ep.holdReaders {
+			// Go runs this reader right after the first caller, whose request would get a write to the log of its own.
+			runtime.Gosched()
+		}
 		s.c.borrow()
 	}
 	if in := s.c.in; in != nil {

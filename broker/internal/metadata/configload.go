@@ -40,8 +40,11 @@ func (t *configTable[C]) LoadRows(doc []byte) (rest []byte) {
 		rows = append(rows, r)
 	}
 
+	// The closure captures a variable that never changes. Go 1.26 captures any other by value or by reference, depending on
+	// inlining, and links both forms under one name: a program that embeds the broker would crash under -gcflags=-l.
+	parsed := rows
 	t.rows.PutAll(func(yield func(string, *configRow[C]) bool) {
-		for _, r := range rows {
+		for _, r := range parsed {
 			if !yield(r.Name, r) {
 				return
 			}

@@ -4,9 +4,12 @@ GO          ?= go
 # Compiler and linker are a quarter faster with fewer garbage collections. They write the same files.
 FEWER_GCS    = GOGC=off GOMEMLIMIT=640MiB
 COMPILE      = -toolexec 'env $(FEWER_GCS)'
+# No speed depends on these packages, and they compile a quarter faster without inlining.
+# The mix with inlined packages also tests the builds of users who pass -gcflags=-l.
+NOT_INLINED  = test/... rmqtest internal/lab/sim cmd/mqadmin cmd/mqbroker cmd/mqnamesrv cmd/rmqbench
 # The timeout is for tests that hang: a slow machine is no fault.
 # Many packages keep all cores busy, and further threads in a compiler would only spin.
-GOFLAGS_TEST = -toolexec 'env $(FEWER_GCS) GOMAXPROCS=1' -p 4 -timeout 20m
+GOFLAGS_TEST = -toolexec 'env $(FEWER_GCS) GOMAXPROCS=1' -p 4 -timeout 20m $(if $(DEBUG),,$(foreach p,$(NOT_INLINED),'-gcflags=rmq/$(p)=-l -dwarf=false'))
 BIN          = bin
 STARTED      = $(notdir $(wildcard cmd/mq*))
 PREFIX      ?= /usr/local
@@ -85,7 +88,7 @@ SYSTEM_PACKAGES := $(PACKAGES_$(shell $(GO) env GOHOSTOS 2>/dev/null))
 # Cached results would skip the random tests, and the cache's check of each file that a test opens costs a tenth of their time.
 test: go-version ## go test ./...: the tests that need no root, git, network or tool
 	$(if $(SYSTEM_PACKAGES),@echo "make test: the tests of other packages need Linux and are skipped")
-	GOGC=400 $(GO) test $(GOFLAGS_TEST) -count=1 $(or $(SYSTEM_PACKAGES),./...)
+	@GOGC=400 $(GO) test $(GOFLAGS_TEST) -count=1 $(or $(SYSTEM_PACKAGES),./...)
 
 test-long: go-version ## the tests that make test skips: real programs, sweeps, the manual's commands (needs root and make tools)
 	GO='$(GO)' test/long.sh $(GOFLAGS_TEST)

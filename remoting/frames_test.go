@@ -158,13 +158,14 @@ func TestDribble(t *testing.T) {
 // Proves that an announced length alone costs no memory.
 func TestAnnouncedLengthIsNotAllocated(t *testing.T) {
 	s, addr := newServer(t, remoting.ServerOptions{})
+	before := heapAfterGC() // the large frames of earlier tests may outlive two collections
 	for range 200 {
 		nc := rawDial(t, addr)
 		_, err := nc.Write([]byte{0, 0xff, 0xff, 0xff, 0, 0, 0, 100})
 		require.NoError(t, err)
 	}
 	require.Eventually(t, func() bool { return s.Stats().BytesIn == 200*8 }, time.Minute, time.Millisecond)
-	require.Less(t, heapAfterGC(), uint64(200*64<<10))
+	require.Less(t, heapAfterGC(), before+200*32<<10)
 }
 
 // Proves that one-way requests are never answered, whatever the handler tries, and that requests of an unknown code are

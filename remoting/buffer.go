@@ -102,6 +102,8 @@ type outbox struct {
 	borrowed borrowed // the last of them, in EndBorrowed
 	bytes    int64    // with those of the payloads
 
+	lone bool // its writer is the only caller of the connection
+
 	charge charge
 	stowed chan struct{} // in a backlog: closed when [Conn.stow] has ended
 
@@ -136,6 +138,7 @@ func (o *outbox) release() {
 	o.bytes = 0
 	o.stowed = nil
 	o.started = false
+	o.lone = false
 
 	if cap(o.buf) > keepOutBytes {
 		return

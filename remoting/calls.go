@@ -348,6 +348,7 @@ func (c *Conn) call(ctx context.Context, req *protocol.Command) (resp *protocol.
 		// Other callers are active, and may have more to send in a moment.
 		c.flushGathered()
 	default:
+		c.out.lone = !c.writing
 		c.flushLocked()
 	}
 

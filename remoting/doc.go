@@ -19,6 +19,9 @@
 // None of them waits for the peer. When the kernel takes no more, a goroutine is started for this connection that
 // does wait, until everything is out. Payloads stay where they are ([Payload]) if copying them costs more.
 //
+// Within the process the writer of a few frames serves them itself if the other end's reader is idle: always at a client,
+// and at a server if it is the connection's only caller.
+//
 // # Files
 //
 //	server client endpoint       the two sides, and what they share: connections, clock, flushers

@@ -7,7 +7,7 @@ import (
 )
 
 // Handler answers what arrives on connections. One Handler serves all connections of a [Server] or [Client], each
-// from its own reader goroutine; calls for one connection never overlap.
+// from its own reader goroutine, or within the process from that of the writer; calls for one connection never overlap.
 type Handler interface {
 	// Opened comes first, before anything is served and before a client's caller sees the connection.
 	Opened(c *Conn)

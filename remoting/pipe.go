@@ -27,6 +27,9 @@ type pipeFlow struct {
 	read    int     // bytes of buf
 	offered []byte  // the rest of a Write that waits; it comes after buf
 
+	idle     *Conn // its reader waits in await
+	borrowed bool  // a writer does the work of that reader, see borrowReader
+
 	reading, writing pipeSide
 }
 
@@ -84,6 +87,45 @@ func (p *pipe) Read(b []byte) (int, error) {
 		case f.writing.closed:
 			return 0, io.EOF
 		}
+	}
+}
+
+// await returns when a Read would not wait. Until then a writer may do the work of c's reader.
+func (p *pipe) await(c *Conn) {
+	f := p.in
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.idle = c
+	for f.borrowed || !f.readable() {
+		f.changed.Wait()
+	}
+	f.idle = nil
+}
+
+func (f *pipeFlow) readable() bool {
+	return f.buf != nil || len(f.offered) > 0 || f.writing.closed || f.reading.err() != nil
+}
+
+// borrowReader returns the connection at the other end if its reader has nothing to do, else nil. That reader keeps waiting
+// until returnReader.
+func (p *pipe) borrowReader() *Conn {
+	f := p.out
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.idle == nil || f.borrowed || f.readable() || f.writeErr() != nil {
+		return nil
+	}
+	f.borrowed = true
+	return f.idle
+}
+
+func (p *pipe) returnReader() {
+	f := p.out
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.borrowed = false
+	if f.readable() {
+		f.changed.Broadcast()
 	}
 }
 

@@ -28,7 +28,7 @@ func newStream(conn net.Conn, c *Conn) *stream {
 func (s *stream) read() (int, error) {
 	s.c.idle()
 	if s.local != nil {
-		_, _ = s.local.Read(nil) // waits for bytes; the next read repeats an error
+		s.local.await(s.c)
 		if s.c.ep.holdReaders {
 			// Go runs this reader right after the first caller, whose request would get a write to the log of its own.
 			runtime.Gosched()
@@ -61,6 +61,9 @@ func (s *stream) write(o *outbox, wait bool) (blocked bool, err error) {
 		// A net.Conn cannot try a write without waiting, so leave all of o to a goroutine that may wait.
 		return true, nil
 	}
+	if !wait && s.deliver(o) {
+		return false, nil
+	}
 	if !o.started {
 		if err := o.spread(false); err != nil {
 			return false, err
@@ -86,6 +89,33 @@ func (s *stream) write(o *outbox, wait bool) (blocked bool, err error) {
 			return false, err
 		}
 	}
+}
+
+// deliver serves o at the other end of a pipe on this goroutine, which saves the wake-up of that end's reader. It reports
+// whether it has. A server's handler may wait for its store, so only a lone caller, who would wait anyway, does that work.
+func (s *stream) deliver(o *outbox) bool {
+	if o.started || len(o.buf) > smallOutbox || !s.c.ep.holdReaders && !o.lone {
+		return false
+	}
+	peer := s.local.borrowReader()
+	if peer == nil {
+		return false
+	}
+	defer s.local.returnReader()
+	defer peer.idle()
+
+	in := peer.borrow()
+	if in.end > 0 {
+		return false // a large frame is arriving
+	}
+	in.end = copy(in.b, o.buf)
+	s.c.stats.writes.Add(1)
+	s.c.wrote(in.end)
+	peer.received(in.end)
+	if err := peer.serveRead(); err != nil {
+		peer.fail(err)
+	}
+	return true
 }
 
 func (s *stream) stopReading() {

@@ -61,7 +61,8 @@ type call struct {
 	conn   *connection
 	frames frames
 
-	held, kept int64 // bytes of the request: in conn.reading, or else in its quota
+	request    mem.Buffer // the decoded one may refer to it
+	held, kept int64      // bytes of the request: in conn.reading, or else in its quota
 }
 
 // rejection is the error of a request that was not read.
@@ -140,7 +141,7 @@ func (c *call) RecvMsg(into any) error {
 	if err != nil {
 		return err
 	}
-	defer whole.Free()
+	c.request = whole
 
 	// Further bytes would take memory for as long as the call waits.
 	if !c.method.ClientStreams && !errors.Is(c.frames.ReadMessageHeader(head[:1]), io.EOF) {

@@ -44,15 +44,53 @@ func countEntries(data []byte, of protoreflect.MessageDescriptor) (entries int) 
 	return entries
 }
 
-// decode decodes a request.
+// decode decodes a request, which may then refer to data.
 func decode(data []byte, into proto.Message) error {
 	if len(data) > maxFields && countEntries(data, into.ProtoReflect().Descriptor()) > maxFields {
 		return reject(v2.Code_BAD_REQUEST, "the request has more than %d entries: send fewer at once", maxFields)
+	}
+	if send, ok := into.(*v2.SendMessageRequest); ok && decodeLoneSend(data, send) {
+		return nil
 	}
 	if err := proto.Unmarshal(data, into); err != nil {
 		return status.Errorf(codes.InvalidArgument, "the request cannot be decoded: %v", err)
 	}
 	return nil
+}
+
+// decodeLoneSend decodes the usual send without a copy of its body: one message, whose last field is the body. It reports
+// false for any other request.
+func decodeLoneSend(data []byte, into *v2.SendMessageRequest) bool {
+	const messagesField, bodyField = 1, 4
+	before, encoded := lastField(data, messagesField)
+	if encoded == nil || len(before) > 0 {
+		return false
+	}
+	rest, body := lastField(encoded, bodyField)
+	m := &v2.Message{}
+	if body == nil || proto.Unmarshal(rest, m) != nil {
+		return false
+	}
+	m.Body = body
+	into.Messages = []*v2.Message{m}
+	return true
+}
+
+// lastField splits an encoded message before its last field. value is nil unless that has this number, and a length.
+func lastField(data []byte, want protowire.Number) (before, value []byte) {
+	for at := 0; at < len(data); {
+		number, kind, n := protowire.ConsumeField(data[at:])
+		if n < 0 {
+			break
+		}
+		if at+n == len(data) && number == want && kind == protowire.BytesType {
+			_, _, tag := protowire.ConsumeTag(data[at:])
+			value, _ = protowire.ConsumeBytes(data[at+tag:])
+			return data[:at], value
+		}
+		at += n
+	}
+	return nil, nil
 }
 
 // response is a message on its way to a connection.

@@ -43,8 +43,8 @@ func header(ctx context.Context, name string) string {
 
 // caller identifies the client that makes a call. It does not trust other headers of Apache's proxy, such as those for
 // the address of a client.
-func (s *Server) caller(ctx context.Context) (*caller, *v2.Status) {
-	c := &caller{
+func (s *Server) caller(ctx context.Context) (caller, *v2.Status) {
+	c := caller{
 		language: header(ctx, headerLanguage),
 		version:  header(ctx, headerVersion),
 	}
@@ -58,7 +58,7 @@ func (s *Server) caller(ctx context.Context) (*caller, *v2.Status) {
 	}
 
 	if why := s.broker.Users.Suspended(); why != nil {
-		return nil, statusf(codeAway, "%v", why)
+		return caller{}, statusf(codeAway, "%v", why)
 	}
 	if s.broker.Users.Required() {
 		var why string
@@ -68,17 +68,17 @@ func (s *Server) caller(ctx context.Context) (*caller, *v2.Status) {
 			if s.told.Due(key) {
 				s.log.Warn("access denied", "peer", c.from, "client", c.id, "why", why)
 			}
-			return nil, statusf(v2.Code_UNAUTHORIZED, "%s", why)
+			return caller{}, statusf(v2.Code_UNAUTHORIZED, "%s", why)
 		}
 		c.user = c.credentials.AccessKey
 	}
 
 	if c.id == "" {
-		return nil, statusf(v2.Code_CLIENT_ID_REQUIRED, "the call has no client id: send it in the header %s",
+		return caller{}, statusf(v2.Code_CLIENT_ID_REQUIRED, "the call has no client id: send it in the header %s",
 			headerClientID)
 	}
 	if len(c.id) > maxIDBytes {
-		return nil, statusf(v2.Code_BAD_REQUEST, "the client id has %d bytes, the limit is %d", len(c.id), maxIDBytes)
+		return caller{}, statusf(v2.Code_BAD_REQUEST, "the client id has %d bytes, the limit is %d", len(c.id), maxIDBytes)
 	}
 	return c, nil
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 	"unicode"
@@ -304,6 +305,7 @@ func (s *Server) sendOne(
 
 	// A send that may have reached a leader is not repeated: the message could be stored twice.
 	send := sendRequest(topic, q.id, m)
+	defer recycle(send)
 	if !waitsEnd.IsZero() {
 		send.AddInt(quotas.ExtMaxWait, max(time.Until(waitsEnd).Milliseconds(), 0))
 	}
@@ -334,7 +336,15 @@ func (s *Server) sendOne(
 	return entry
 }
 
-// sendRequest converts a message to a remoting request.
+// sendRequests keeps the memory of headers, which is as large as a usual body.
+var sendRequests = sync.Pool{New: func() any { return new(protocol.Command) }}
+
+func recycle(send *protocol.Command) {
+	send.Reset()
+	sendRequests.Put(send)
+}
+
+// sendRequest converts a message to a remoting request, which the caller may recycle.
 func sendRequest(topic string, queue int32, m *v2.Message) *protocol.Command {
 	p := m.SystemProperties
 	var flags message.SysFlag
@@ -394,19 +404,20 @@ func sendRequest(topic string, queue int32, m *v2.Message) *protocol.Command {
 	}
 
 	// The header of this request names each field by a letter.
-	req := protocol.NewRequest(protocol.RequestSendMessageV2)
-	req.Add("a", topic)               // producerGroup
-	req.Add("b", topic)               // topic
-	req.Add("c", template)            // defaultTopic
-	req.AddInt("d", firstQueues)      // defaultTopicQueueNums
-	req.AddInt("e", int64(queue))     // queueId
-	req.AddInt("f", int64(flags))     // sysFlag
-	req.AddInt("g", born.UnixMilli()) // bornTimestamp
-	req.AddInt("h", 0)                // flag
-	req.AddBytes("i", props)          // properties
-	req.AddInt("j", 0)                // reconsumeTimes
-	req.AddBool("k", false)           // unitMode
-	req.AddBool("m", false)           // batch
+	req := sendRequests.Get().(*protocol.Command)
+	req.Code = int32(protocol.RequestSendMessageV2) // the client signs it with its language and version
+	req.Add("a", topic)                             // producerGroup
+	req.Add("b", topic)                             // topic
+	req.Add("c", template)                          // defaultTopic
+	req.AddInt("d", firstQueues)                    // defaultTopicQueueNums
+	req.AddInt("e", int64(queue))                   // queueId
+	req.AddInt("f", int64(flags))                   // sysFlag
+	req.AddInt("g", born.UnixMilli())               // bornTimestamp
+	req.AddInt("h", 0)                              // flag
+	req.AddBytes("i", props)                        // properties
+	req.AddInt("j", 0)                              // reconsumeTimes
+	req.AddBool("k", false)                         // unitMode
+	req.AddBool("m", false)                         // batch
 	req.Body = m.Body
 	return req
 }

@@ -9,7 +9,7 @@ import (
 	"rmq/proxy/v2"
 )
 
-// read returns a request of size bytes. The caller frees it, and releases the call.
+// read returns a request of size bytes. The caller makes it that of the call, and releases the call.
 func (c *call) read(size int64) (mem.Buffer, error) {
 	if size <= smallBytes {
 		return c.readAtOnce(size)
@@ -31,6 +31,10 @@ func (c *call) read(size int64) (mem.Buffer, error) {
 
 // release returns the memory of the request.
 func (c *call) release() {
+	if c.request != nil {
+		c.request.Free()
+		c.request = nil
+	}
 	if c.held > 0 {
 		c.conn.reading.Release(c.held)
 	}

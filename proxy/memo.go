@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -88,17 +89,26 @@ func (m *memo[V]) look(tasks *run.Group, key string, since time.Time, fetch fetc
 	r := &refresh{began: time.Now(), done: make(chan struct{})}
 	old := e.value
 	started := tasks.TryGo("refresh", func(ctx context.Context) error {
+		defer m.endRefresh(e)
 		_, _ = m.fetch(ctx, key, old, fetch) // the entry has the outcome
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		e.refresh = nil
-		close(r.done)
 		return nil
 	})
 	if started {
 		e.refresh = r
 	}
 	return *e, true
+}
+
+// endRefresh must be deferred. After a panic the next call fetches the value itself, and is the one to log and pay for it.
+func (m *memo[V]) endRefresh(e *memoEntry[V]) {
+	p := recover()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if p != nil {
+		e.err = fmt.Errorf("a fault of the broker: %v", p)
+	}
+	close(e.refresh.done)
+	e.refresh = nil
 }
 
 // await reports whether the refresh has ended in time.

@@ -69,3 +69,25 @@ func TestMemo(t *testing.T) {
 		require.NoError(t, tasks.Wait())
 	})
 }
+
+// Proves that a panic in a refresh does not end the process, and that the next call fetches the value again.
+func TestMemoSurvivesPanic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var m memo[int]
+		tasks := run.New(t.Context(), "test")
+		fetches := 0
+		fetch := func(context.Context, int) (int, error) {
+			if fetches++; fetches == 2 {
+				panic("planted")
+			}
+			return fetches, nil
+		}
+		for _, want := range []int{1, 1, 3} {
+			got, err := m.get(t.Context(), tasks, "key", time.Second, fetch)
+			require.NoError(t, err)
+			require.Equal(t, want, got)
+			time.Sleep(1500 * time.Millisecond)
+		}
+		require.NoError(t, tasks.Wait())
+	})
+}

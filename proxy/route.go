@@ -20,6 +20,7 @@ type route struct {
 	away    []awayBroker
 	topic   *protocol.TopicConfig // at this broker, or else at its first; nil if it is not known
 	missing bool                  // the first message will create the topic, with these queues
+	partial bool                  // no name server has responded yet, so other brokers may have the topic too
 	read    time.Time             // when the route was fetched
 }
 
@@ -97,6 +98,11 @@ func (s *Server) find(ctx context.Context, c *client, topic string, age time.Dur
 			return r, nil
 		case old != nil && !errors.Is(err, errNoTopic):
 			return old, errSilent // the brokers are most likely where they were
+		}
+		if mine := s.broker.Topics.Get(topic); mine != nil && silence(err) != nil && ctx.Err() == nil {
+			r = s.alone(mine)
+			r.partial = true
+			return r, errSilent
 		}
 		return old, err
 	})

@@ -300,6 +300,10 @@ func (s *Server) sendOne(
 	turn := atomic.AddUint32(&s.routes.turn, 1)
 	q := r.queue(int(turn) % queues)
 	if key := orderKey(p); key != "" {
+		if r.partial {
+			st := statusf(codeAway, "no name server responds, so the queue of %.80q in the topic %s is not known: try again", key, topic)
+			return &v2.SendResultEntry{Status: st}
+		}
 		q = s.queueOf(ctx, c, r, topic, key)
 	}
 

@@ -29,3 +29,27 @@ func TestSilentNameServer(t *testing.T) {
 		return err == nil && len(resp.MessageQueues) == 1
 	})
 }
+
+// Proves that a topic of this broker takes messages before any name server has responded, except those whose order depends on
+// the other brokers.
+func TestNoRouteYet(t *testing.T) {
+	t.Parallel()
+	gone, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = gone.Close() })
+	go func() {
+		for c, err := gone.Accept(); err == nil; c, err = gone.Accept() {
+			_ = c.Close()
+		}
+	}()
+	r := newPlace(t, "namesrvAddr", gone.Addr().String()).start(t)
+	require.NoError(t, r.b.Topics.Put(t.Context(), protocol.NewTopicConfig("t", 2)))
+
+	u := r.user(t, "p1")
+	u.send(note("t", "1", "a"))
+	ordered := note("t", "2", "b")
+	ordered.SystemProperties.MessageGroup = new("key")
+	resp, err := u.SendMessage(u.ctx, &v2.SendMessageRequest{Messages: []*v2.Message{ordered}})
+	require.NoError(t, err)
+	require.Equal(t, codeAway, resp.Status.Code)
+}

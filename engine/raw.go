@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 
+	"rmq/engine/internal/disk"
 	"rmq/message"
 )
 
@@ -109,7 +110,9 @@ func (s *Store) readRaw(pos int64, limit int, upto Upto) (*RawResult, error) {
 	} else {
 		buf := getReadBuffer(int(n))
 		r.Cold = true
-		s.log.Pages.Reading(pos)
+		if n >= disk.PageBytes { // a look at a frame's header is not followed by the rest
+			s.log.Pages.Reading(pos)
+		}
 		r.read.pooled = append(r.read.pooled, buf)
 		r.Bytes = (*buf)[:n]
 		if err := readSegment(m, r.Bytes, pos); err != nil {

@@ -59,6 +59,9 @@ func TestRecycler(t *testing.T) {
 	now.Add(int64(commitlog.ReaderGrace))
 	r = mustLookup(t, s, 0)
 	r.Release()
+	header, err := s.ReadRaw(0, 64, UptoWritten) // as raft's comparison of logs does
+	require.NoError(t, err)
+	header.Release()
 	release()
 	flushed := s.Stats().Flushed
 	require.Equal(t, flushed-flushed%commitlog.RecycleStep-commitlog.RecycleStep, s.Stats().RecycledBytes)

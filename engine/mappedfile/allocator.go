@@ -92,7 +92,7 @@ type AllocatorOptions struct {
 	Logger  *slog.Logger
 }
 
-// Allocator keeps one file ready ahead of the one in use. It works on one goroutine, [Allocator.Run].
+// Allocator keeps one file ready ahead of the one in use. It works in [Allocator.Run].
 //
 // A file is made in Options.Making under its final name, gets all its blocks, is filled, synced,
 // and then renamed into the queue. When an append waits for it, filling stops and the file is
@@ -117,6 +117,8 @@ type Allocator struct {
 	direct  bool  // direct I/O has not failed yet
 	slow    bool  // the lack of fallocate has been logged
 	reached int64 // the end of the zeros in the file that is being made
+
+	spares []*spare // of the files after that one, in order
 }
 
 // NewAllocator makes the allocator of q. Leftovers of an earlier process in the making directory
@@ -255,6 +257,8 @@ func (a *Allocator) Run(ctx context.Context) error {
 		}
 	}
 
+	defer a.dropSpares()
+
 	for {
 		// Take the channel under the same lock as want, so that no request is missed.
 		a.mu.Lock()
@@ -333,45 +337,70 @@ func (a *Allocator) sweep() error {
 // make creates the segment that begins at start. It is prepared in another directory and renamed when it is ready, so
 // that a crash leaves no half-made segment in the log.
 func (a *Allocator) make(ctx context.Context, start int64) (err error) {
-	q := a.q
-	made := pathOf(q.o.Making, start)
-	name := pathOf(q.o.Dir, start)
-	if err := q.o.FS.MkdirAll(q.o.Making, 0o755); err != nil {
-		return a.spaceErr(name, err)
-	}
-	f, err := q.o.FS.OpenFile(made, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
-	if err != nil {
-		return a.spaceErr(name, err)
-	}
-	placed := false
-	defer func() {
-		if !placed {
-			err = errors.Join(err, f.Close(), q.o.FS.Remove(made))
-			err = a.spaceErr(name, err)
-		}
-	}()
-
+	name := pathOf(a.q.o.Dir, start)
 	a.reached = 0
-	prepared, err := a.reserve(ctx, made, f)
-	if err != nil {
-		return err
+	var prepared bool
+	var usable func()
+	d, hurried := a.takeSpare(start)
+	if hurried {
+		usable = func() { a.change(func() {}) }
+	} else {
+		began := a.appended()
+		d, err = a.newDraft(start, func(d draft) (err error) {
+			prepared, err = a.reserve(ctx, d.path, d.File)
+			return err
+		})
+		if err != nil {
+			return a.spaceErr(name, err)
+		}
+		// Zeros are paced, so they take long on any disk.
+		hurried = a.o.Fill == FillNone && !a.slow && a.appended()-began > a.q.o.FileBytes/8
 	}
-	if err := f.Sync(); err != nil {
-		return fileErr("sync", made, err)
+	if hurried {
+		a.orderSpares(start)
 	}
 
-	m := newFile(&q.o, f, name, start)
+	m := newFile(&a.q.o, d.File, name, start)
 	m.prepared = prepared
 	m.filled = a.reached
-	// Only a synced file goes into the log: after a crash a segment there has its full size.
-	placed, err = q.place(m, made)
+	placed, err := a.q.place(m, d.path, usable)
 	if !placed {
-		return err
+		return a.spaceErr(name, errors.Join(err, a.discard(d)))
 	}
 	if a.o.Fill != FillNone && !prepared {
 		a.unprepared.Add(1)
 	}
 	return nil
+}
+
+// draft is an open file in Options.Making.
+type draft struct {
+	vfs.File
+	path string
+}
+
+// newDraft creates the file for start, has reserve allocate its blocks, and syncs it: after a crash it has its full size.
+// Safe for concurrent use.
+func (a *Allocator) newDraft(start int64, reserve func(draft) error) (d draft, err error) {
+	o := &a.q.o
+	if err := o.FS.MkdirAll(o.Making, 0o755); err != nil {
+		return d, err
+	}
+	d.path = pathOf(o.Making, start)
+	if d.File, err = o.FS.OpenFile(d.path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644); err != nil {
+		return d, err
+	}
+	if err = reserve(d); err == nil {
+		err = fileErr("sync", d.path, d.Sync())
+	}
+	if err != nil {
+		err = errors.Join(err, a.discard(d))
+	}
+	return d, err
+}
+
+func (a *Allocator) discard(d draft) error {
+	return errors.Join(d.Close(), a.q.o.FS.Remove(d.path))
 }
 
 // reserve allocates all blocks of f and fills it. It reports whether the whole file was filled.

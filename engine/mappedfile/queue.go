@@ -204,7 +204,10 @@ func (q *MappedFileQueue) Next() int64 {
 }
 
 // place renames a finished file from made into the run. It reports false if the run no longer ends at the file's start.
-func (q *MappedFileQueue) place(m *MappedFile, made string) (bool, error) {
+//
+// If usable is not nil, it is called as soon as the file takes writes, before its name is on the disk. A sync of the file then
+// waits for the name, and fails with it.
+func (q *MappedFileQueue) place(m *MappedFile, made string, usable func()) (bool, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.Next() != m.start {
@@ -213,13 +216,20 @@ func (q *MappedFileQueue) place(m *MappedFile, made string) (bool, error) {
 	if err := q.o.FS.Rename(made, m.path); err != nil {
 		return false, err
 	}
+
+	// Readers may still use the old list, so it is replaced and not changed.
+	files := append(slices.Clone(*q.files.Load()), m)
+	if usable != nil {
+		m.syncing.Lock()
+		defer m.syncing.Unlock()
+		q.files.Store(&files)
+		usable()
+		m.unsynced = fileErr("sync", q.o.Dir, q.o.FS.SyncDir(q.o.Dir))
+		return true, nil
+	}
 	if err := q.o.FS.SyncDir(q.o.Dir); err != nil {
 		return false, err
 	}
-
-	// Readers may still use the old list, so it is replaced and not changed.
-	files := slices.Clone(*q.files.Load())
-	files = append(files, m)
 	q.files.Store(&files)
 	return true, nil
 }

@@ -74,14 +74,15 @@ func (s *Server) client(ctx context.Context) (*client, *v2.Status) {
 				"this connection has as many client ids as the memory of the broker allows: "+
 					"use fewer, or raise memoryLimit")
 		}
-		language := protocol.ParseLanguage(who.language)
+		language := protocol.ParseLanguage(header(ctx, headerLanguage))
+		version := header(ctx, headerVersion)
 		c = &client{
 			s:          s,
 			clientKey:  who.clientKey,
 			from:       who.from,
 			language:   language,
-			version:    versionNumber(who.version),
-			oneAddress: needsOneAddress(language, who.version),
+			version:    versionNumber(version),
+			oneAddress: needsOneAddress(language, version),
 			place:      place,
 			places:     1,
 			large:      make(chan struct{}, largePops),

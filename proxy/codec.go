@@ -113,6 +113,9 @@ func (codec) Unmarshal(mem.BufferSlice, any) error {
 // Marshal implements encoding.CodecV2.
 func (codec) Marshal(v any) (mem.BufferSlice, error) {
 	r := v.(response)
+	if buf := encodeStored(r.message); buf != nil && mem.IsBelowBufferPoolingThreshold(len(buf)) {
+		return mem.BufferSlice{mem.SliceBuffer(buf)}, nil
+	}
 	size := proto.Size(r.message)
 	options := proto.MarshalOptions{UseCachedSize: true}
 	if mem.IsBelowBufferPoolingThreshold(size) {
@@ -143,4 +146,34 @@ func (p unsentPool) Get(n int) *[]byte {
 func (p unsentPool) Put(buf *[]byte) {
 	p.unsent.Release(int64(cap(*buf)))
 	mem.DefaultBufferPool().Put(buf)
+}
+
+// encodedOK is statusOK as field 1, where responses and their entries have it.
+var encodedOK, _ = proto.Marshal(&v2.SendResultEntry{Status: statusOK})
+
+// encodeStored encodes the usual response to a send, that of one stored message, without reflection. It returns
+// nil for any other.
+func encodeStored(m proto.Message) []byte {
+	r, ok := m.(*v2.SendMessageResponse)
+	if !ok || r.Status != statusOK || len(r.Entries) != 1 || r.Entries[0].Status != statusOK {
+		return nil
+	}
+	const entriesField, idField, transactionField, offsetField, recallField = 2, 2, 3, 4, 5
+	e := r.Entries[0]
+	var room [256]byte
+	entry := append(room[:0], encodedOK...)
+	entry = appendText(entry, idField, e.MessageId)
+	entry = appendText(entry, transactionField, e.TransactionId)
+	entry = protowire.AppendVarint(protowire.AppendTag(entry, offsetField, protowire.VarintType), uint64(e.Offset))
+	entry = appendText(entry, recallField, e.RecallHandle)
+
+	buf := append(make([]byte, 0, 2*len(encodedOK)+len(entry)), encodedOK...)
+	return protowire.AppendBytes(protowire.AppendTag(buf, entriesField, protowire.BytesType), entry)
+}
+
+func appendText(b []byte, field protowire.Number, text string) []byte {
+	if text == "" {
+		return b
+	}
+	return protowire.AppendString(protowire.AppendTag(b, field, protowire.BytesType), text)
 }

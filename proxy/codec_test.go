@@ -44,3 +44,18 @@ func FuzzDecodeSend(f *testing.F) {
 		require.True(t, proto.Equal(&want, &got))
 	})
 }
+
+// Proves that the response to a stored message has every field of its entry, also one that the interface gains later.
+func TestEncodeStored(t *testing.T) {
+	full := &v2.SendResultEntry{Status: statusOK, MessageId: "id", TransactionId: "tx", Offset: 1 << 40, RecallHandle: "handle"}
+	fields := full.ProtoReflect().Descriptor().Fields()
+	for i := range fields.Len() {
+		require.True(t, full.ProtoReflect().Has(fields.Get(i)), fields.Get(i).Name())
+	}
+	for _, entry := range []*v2.SendResultEntry{full, {Status: statusOK}} {
+		want := &v2.SendMessageResponse{Status: statusOK, Entries: []*v2.SendResultEntry{entry}}
+		var got v2.SendMessageResponse
+		require.NoError(t, proto.Unmarshal(encodeStored(want), &got))
+		require.True(t, proto.Equal(want, &got))
+	}
+}

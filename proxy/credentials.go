@@ -28,8 +28,6 @@ const (
 type caller struct {
 	clientKey
 	from        netip.AddrPort
-	language    string
-	version     string
 	credentials auth.Credentials // without an access key: none are needed
 }
 
@@ -44,10 +42,7 @@ func header(ctx context.Context, name string) string {
 // caller identifies the client that makes a call. It does not trust other headers of Apache's proxy, such as those for
 // the address of a client.
 func (s *Server) caller(ctx context.Context) (caller, *v2.Status) {
-	c := caller{
-		language: header(ctx, headerLanguage),
-		version:  header(ctx, headerVersion),
-	}
+	var c caller
 	c.id = header(ctx, headerClientID)
 	if p, ok := peer.FromContext(ctx); ok {
 		if tcp, ok := p.Addr.(*net.TCPAddr); ok {

@@ -1,6 +1,11 @@
 package mappedfile
 
-import "errors"
+import (
+	"context"
+	"errors"
+
+	"rmq/internal/run"
+)
 
 // A queue has at most maxSpares spares, of spareBytes in all. A larger file lasts long enough by itself.
 const (
@@ -14,21 +19,20 @@ const (
 // less time. Spares wait outside the queue, because Apache's recovery looks for the end of the log only in the last three files.
 type spare struct {
 	start int64
-	done  chan struct{}
-	draft draft
-	err   error
+	maker *run.Group
+	draft draft // once maker has ended without an error
 }
 
 // orderSpares begins to make those of the files after start that are missing.
 func (a *Allocator) orderSpares(start int64) {
 	size := a.q.o.FileBytes
 	for n := int64(len(a.spares)); n < min(maxSpares, spareBytes/size); n++ {
-		s := &spare{start: start + (n+1)*size, done: make(chan struct{})}
+		s := &spare{start: start + (n+1)*size, maker: run.New(context.Background(), "segments")}
 		a.spares = append(a.spares, s)
-		go func() {
-			defer close(s.done)
-			s.draft, s.err = a.newDraft(s.start, func(d draft) error { return d.Allocate(0, size) })
-		}()
+		s.maker.Go("spare", func(context.Context) (err error) {
+			s.draft, err = a.newDraft(s.start, func(d draft) error { return d.Allocate(0, size) })
+			return err
+		})
 	}
 }
 
@@ -37,8 +41,7 @@ func (a *Allocator) orderSpares(start int64) {
 func (a *Allocator) takeSpare(start int64) (_ draft, ok bool) {
 	if len(a.spares) > 0 {
 		s := a.spares[0]
-		<-s.done
-		if s.start == start && s.err == nil {
+		if s.maker.Wait() == nil && s.start == start {
 			a.spares = a.spares[1:]
 			return s.draft, true
 		}
@@ -50,7 +53,7 @@ func (a *Allocator) takeSpare(start int64) (_ draft, ok bool) {
 func (a *Allocator) dropSpares() {
 	var err error
 	for _, s := range a.spares {
-		if <-s.done; s.err == nil {
+		if s.maker.Wait() == nil {
 			err = errors.Join(err, a.discard(s.draft))
 		}
 	}

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,13 @@ type Following interface {
 	Follow(ctx context.Context, home, addr, group string, queues map[string][]int32, take func(body []byte)) error
 }
 
+// Joining is a [Client] whose consumers take a while to start. The load waits for them, or their start would count as
+// latency.
+type Joining interface {
+	// Joined returns nil once n consumers receive messages. Until then it is called again and again.
+	Joined(ctx context.Context, n int) error
+}
+
 // Consumes reports whether a system can have consumers beside the load.
 func Consumes(s System) bool {
 	_, follows := s.(Following)
@@ -40,7 +48,7 @@ type consumers struct {
 const followRest = 10 * time.Second
 
 // Consume starts the consumers of every group at the beginning of all queues.
-func (s *session) Consume(context.Context) error {
+func (s *session) Consume(ctx context.Context) error {
 	n := s.cell.Cell.Consumers
 	if n == 0 {
 		return nil
@@ -50,8 +58,8 @@ func (s *session) Consume(context.Context) error {
 		g:   run.New(s.group.Context(), s.driver.Name()+"/consumers"),
 		got: make([]atomic.Int64, bench.Groups(s.cell.Cell)),
 	}
+	shares := share(s.cell.Topics, s.cell.Cell.Queues, n)
 	for group := range c.got {
-		shares := share(s.cell.Topics, s.cell.Cell.Queues, n)
 		for i, queues := range shares {
 			take := s.cell.GroupConsumer(group)
 			name := fmt.Sprintf("%d-%d", group+1, i+1)
@@ -72,8 +80,23 @@ func (s *session) Consume(context.Context) error {
 			})
 		}
 	}
+	if j, ok := s.client.(Joining); ok {
+		if err := c.joined(ctx, j, len(c.got)*len(shares)); err != nil {
+			return cmp.Or(c.stop(), err) // a consumer that has failed has the reason
+		}
+	}
 	s.consumers = c
 	return nil
+}
+
+// joined waits until n consumers receive messages, or one has failed.
+func (c *consumers) joined(ctx context.Context, j Joining, n int) error {
+	return repeat.Until(ctx, joinTimeout, 20*time.Millisecond, func() error {
+		if err := c.g.Context().Err(); err != nil {
+			return repeat.Final(err)
+		}
+		return j.Joined(ctx, n)
+	})
 }
 
 // groupName returns the name of a consumer group. group counts from 0, the names from 1.

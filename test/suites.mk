@@ -174,6 +174,9 @@ suite-bucket: go-version peer-seaweedfs #: the tests of buckets against SeaweedF
 suite-logs: peer-pebble peer-rocketmq-store peer-chronicle #: load, kill and read back the other embedded logs
 	RMQBENCH_PEERS=$(PEERS_DIR) $(call suite-test) -run TestInstalledLogs ./cmd/rmqbench/internal/logs $(ARGS)
 
+suite-java-clients: peer-rocketmq peer-rocketmq-grpc #: rmqbench loads rmq and Apache RocketMQ through both of Apache's Java clients
+	RMQBENCH_PEERS=$(PEERS_DIR) $(call suite-test) -run TestInstalledJavaClients ./test/e2e $(ARGS)
+
 # The manual.
 
 # The manuals of 0.5, the fifth release, and of all later ones.

@@ -1,7 +1,7 @@
 # Included by the Makefile at the top. Installs the servers of others that rmqbench can measure beside ours, each into a
 # folder of its own below bin/peers. Nothing is installed on the system, and nothing starts.
 
-PEERS    ?= kafka nats rabbitmq artemis pulsar rocketmq pebble rocketmq-store chronicle
+PEERS    ?= kafka nats rabbitmq artemis pulsar rocketmq rocketmq-grpc pebble rocketmq-store chronicle
 PEERS_DIR = $(CURDIR)/$(BIN)/peers
 NATS      = v2.15.3
 NATS_CLI  = v0.5.0
@@ -16,10 +16,17 @@ peers: $(PEERS:%=peer-%) ## the brokers and logs that `rmqbench run --driver=kaf
 peer-rocketmq-store: GUEST = ApacheStore
 peer-chronicle: GUEST = Chronicle
 
-peer-kafka peer-artemis peer-pulsar peer-rocketmq peer-perftest peer-rocketmq-store peer-chronicle: peer-%:
+# $(call copy-jars,PROFILE,FOLDER)
+copy-jars = mvn -q -B -f bench/peers/pom.xml -P $(1) dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=$(PEERS_DIR)/$(2)
+
+# A client that cannot share the class path of its server.
+peer-rocketmq-grpc: CLIENT = rocketmq-grpc-client
+
+peer-kafka peer-artemis peer-pulsar peer-rocketmq peer-rocketmq-grpc peer-perftest peer-rocketmq-store peer-chronicle: peer-%:
 	@command -v mvn >/dev/null && command -v java >/dev/null || { echo "make peers: $* needs a JDK (17 or later) and Maven"; exit 1; }
 	rm -rf $(PEERS_DIR)/$*
-	mvn -q -B -f bench/peers/pom.xml -P $* dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory=$(PEERS_DIR)/$*
+	$(call copy-jars,$*,$*)
+	$(if $(CLIENT),$(call copy-jars,$(CLIENT),$*/client))
 	$(if $(GUEST),javac --release 17 -proc:none -cp '$(PEERS_DIR)/$*/*' -sourcepath bench/peers/java -d $(PEERS_DIR)/$* bench/peers/java/$(GUEST).java)
 
 peer-pebble: go-version

@@ -108,6 +108,38 @@
       </dependencies>
     </profile>
     <profile>
+      <id>rocketmq-grpc</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.apache.rocketmq</groupId>
+          <artifactId>rocketmq-proxy</artifactId>
+          <version>5.5.0</version>
+        </dependency>
+        <dependency>
+          <groupId>org.apache.rocketmq</groupId>
+          <artifactId>rocketmq-namesrv</artifactId>
+          <version>5.5.0</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <!-- apart from the proxy, whose classes of the protocol have the same names and another version -->
+      <id>rocketmq-grpc-client</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.apache.rocketmq</groupId>
+          <artifactId>rocketmq-client-java</artifactId>
+          <version>5.2.2</version>
+        </dependency>
+        <dependency>
+          <!-- for the requests of rmqbench -->
+          <groupId>com.alibaba.fastjson2</groupId>
+          <artifactId>fastjson2</artifactId>
+          <version>2.0.59</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
       <id>rocketmq-store</id>
       <dependencies>
         <dependency>

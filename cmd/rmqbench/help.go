@@ -106,6 +106,7 @@ func writeUsage(cmd *cobra.Command, common []string, width int) error {
 	entry("wire, grpc", "the same brokers under raw requests, and under gRPC")
 	entry("other brokers", strings.Join(slices.DeleteFunc(peerNames(), factor.IsRMQ), ", ")+", exec:PROGRAM")
 	entry(rocketmq.JavaOnRMQ.Name(), "rmq under Apache's Java client, to compare with rocketmq-java")
+	entry(rocketmq.GRPCOnRMQ.Name(), "rmq under Apache's Java gRPC client, to compare with rocketmq-grpc")
 	if cmd.Name() == "run" { // faults need brokers
 		entry(factor.Embedded, "rmq's engine in this process")
 		entry("other logs", strings.Join(factor.Log.Drivers(), ", "))

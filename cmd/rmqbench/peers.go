@@ -32,6 +32,8 @@ var peers = []peer.System{
 	rocketmq.System{DLedger: true},
 	rocketmq.JavaOnApache,
 	rocketmq.JavaOnRMQ,
+	rocketmq.GRPCOnApache,
+	rocketmq.GRPCOnRMQ,
 }
 
 func peerNames() (names []string) {

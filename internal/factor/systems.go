@@ -57,6 +57,7 @@ var systems = []System{
 	{Name: Wire, label: "rmq, raw requests", Traits: RMQ | NameServer | Remoting | Pops | RawRequests},
 	{Name: Ours, label: "rmq", Traits: RMQ | NameServer | Remoting | Pops},
 	{Name: "ours-java", label: "rmq, Java client", Traits: RMQ | PicksQueues | NoSegments},
+	{Name: "ours-grpc", label: "rmq, Java gRPC client", Traits: RMQ | PicksQueues | NoSegments},
 	{Name: GRPC, label: "gRPC", Traits: RMQ | NameServer | Pops | PicksQueues},
 	{Name: Null, label: "null driver", Colour: 6, Traits: Discards | InProcess},
 	{Name: NullServer, label: "null server", Colour: 6, Traits: Discards | Remoting | RawRequests},
@@ -72,6 +73,7 @@ var systems = []System{
 	},
 	{Name: "rocketmq-dledger", Colour: 4, Traits: NameServer | Remoting},
 	{Name: "rocketmq-java", Colour: 4, Traits: PicksQueues},
+	{Name: "rocketmq-grpc", Colour: 4, Traits: PicksQueues},
 
 	{
 		Name: "pebble", Colour: 8, Traits: Log | InProcess | NoQueues,

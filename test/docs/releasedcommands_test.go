@@ -24,7 +24,7 @@ var (
 	onlyParsed = regexp.MustCompile(`^mqadmin (promote|electMaster|raftPeer|bucket|store|health|wipeWritePerm|resumeCheckHalfMessage|` +
 		`consumerStatus|queryMsgByKey|createUser|deleteAcl|createAcl)\b|enableControllerMode|` +
 		`^mqadmin (sendMessage|update\w+|deleteTopic|resetOffsetByTime|scrub) \S+( \S+)?$|` +
-		`--(target|hosts|broker)=|--driver=rocketmq-java`)
+		`--(target|hosts|broker)=|--driver=rocketmq-(java|grpc)`)
 
 	someBroker   = regexp.MustCompile(` -b( [A-Z]+(:PORT)?( |$)|$)`)
 	placeholders = strings.NewReplacer(

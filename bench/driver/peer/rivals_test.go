@@ -96,3 +96,29 @@ func TestKafkaJVM(t *testing.T) {
 	require.Subset(t, published, []string{"-Xmx1g", "-XX:MaxGCPauseMillis=20"})
 	require.Subset(t, strings.Fields(string(started)), published)
 }
+
+// Proves that Apache's proxy runs in its broker's process, with the JVM that the driver rocketmq has and the report names.
+func TestApacheProxyJVM(t *testing.T) {
+	const java = `#!/bin/sh
+case "$*" in *javac*) exit ;; *ProxyStartup*) echo "$* rocketmq-proxy startup successfully" ;; *) echo "boot success" ;; esac
+exec sleep 60
+`
+	useJava(t, java)
+	s := &peer.Server{Setting: peer.Setting{Flush: "sync", Nodes: 1}, Dir: t.TempDir(), Rests: true}
+	t.Cleanup(func() { require.NoError(t, s.Stop()) })
+	require.NoError(t, rocketmq.GRPCOnApache.Start(t.Context(), s))
+	read := func(pattern string) string {
+		files, err := filepath.Glob(filepath.Join(s.Dir, pattern))
+		require.NoError(t, err)
+		require.Len(t, files, 1)
+		text, err := os.ReadFile(files[0])
+		require.NoError(t, err)
+		return string(text)
+	}
+
+	published := rocketmq.GRPCOnApache.Describe("", results.Cell{}).JVM
+	require.Equal(t, rocketmq.System{}.Describe("", results.Cell{}).JVM, published)
+	require.Contains(t, read("broker-*.log"), published)
+	require.Contains(t, read("broker-*.log"), "-pm local")
+	require.Contains(t, read("broker-*.conf"), "flushDiskType=SYNC_FLUSH")
+}

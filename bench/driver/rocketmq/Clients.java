@@ -3,6 +3,7 @@ import static java.nio.charset.StandardCharsets.ISO_8859_1;
 import com.alibaba.fastjson2.JSON;
 import com.alibaba.fastjson2.JSONObject;
 import java.io.BufferedReader;
+import java.io.Closeable;
 import java.io.IOException;
 import java.io.InputStreamReader;
 import java.net.InetAddress;
@@ -12,7 +13,6 @@ import java.util.ArrayList;
 import java.util.Base64;
 import java.util.HashMap;
 import java.util.HashSet;
-import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.BlockingQueue;
@@ -20,36 +20,52 @@ import java.util.concurrent.Executor;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.LinkedBlockingQueue;
-import org.apache.rocketmq.client.consumer.DefaultMQPushConsumer;
-import org.apache.rocketmq.client.consumer.listener.ConsumeConcurrentlyStatus;
-import org.apache.rocketmq.client.consumer.listener.MessageListenerConcurrently;
-import org.apache.rocketmq.client.consumer.rebalance.AllocateMessageQueueAveragely;
-import org.apache.rocketmq.client.exception.MQClientException;
-import org.apache.rocketmq.client.producer.DefaultMQProducer;
-import org.apache.rocketmq.client.producer.SendStatus;
-import org.apache.rocketmq.common.consumer.ConsumeFromWhere;
-import org.apache.rocketmq.common.message.Message;
-import org.apache.rocketmq.common.message.MessageQueue;
+import java.util.function.Consumer;
 
 /**
- * Runs Apache's producers and push consumers for rmqbench. Each connection to the port in the argument carries the
- * requests open, send, follow and close of package exec. The JVM outlives the connections, so that it stays warm.
+ * Runs Apache's producers and push consumers for rmqbench. The arguments are a port and the class of a {@link Library}.
+ * Each connection to the port carries the requests open, make, send, follow and close of package exec. The JVM outlives
+ * the connections, so that it stays warm.
  */
 public class Clients {
+    /** One of Apache's client libraries. */
+    interface Library {
+        /** A stall must count as latency. Nor does a producer retry: the audit would blame a duplicate on the broker. */
+        int TIMEOUT_MILLIS = 30_000;
+
+        /** Starts a producer, which may also send to other topics than this one. */
+        Sender producer(String address, String topic) throws Exception;
+
+        /** Starts a push consumer. queues maps each topic to the numbers of its queues; take is called concurrently. */
+        Closeable consumer(String address, String group, JSONObject queues, Consumer<byte[]> take) throws Exception;
+    }
+
+    /** A producer that many threads share. */
+    interface Sender extends Closeable {
+        /** Returns once the broker has acknowledged the message. */
+        void send(String topic, byte[] body) throws Exception;
+    }
+
+    private final Library library;
     private final BlockingQueue<String> responses = new LinkedBlockingQueue<>();
     private final Map<String, ExecutorService> senders = new HashMap<>(); // a thread for each synchronous producer
     private final Set<String> topics = new HashSet<>();
-    private String nameServer;
-    private DefaultMQProducer producer; // shared by the threads
-    private DefaultMQPushConsumer consumer;
+    private String address;
+    private Sender producer;
+    private Closeable consumer;
 
-    public static void main(String[] args) throws IOException {
+    private Clients(Library library) {
+        this.library = library;
+    }
+
+    public static void main(String[] args) throws IOException, ReflectiveOperationException {
+        var library = (Library) Class.forName(args[1]).getDeclaredConstructor().newInstance();
         try (var listener = new ServerSocket(Integer.parseInt(args[0]), 1024, InetAddress.getLoopbackAddress())) {
             System.out.println("boot success");
             while (true) {
                 Socket socket = listener.accept();
                 socket.setTcpNoDelay(true);
-                new Thread(() -> new Clients().serve(socket)).start();
+                new Thread(() -> new Clients(library).serve(socket)).start();
             }
         }
     }
@@ -66,7 +82,7 @@ public class Clients {
             } finally {
                 shutdown(); // before the socket closes, which lets the next measurement begin
             }
-        } catch (IOException | MQClientException e) {
+        } catch (IOException e) {
             e.printStackTrace();
         } finally {
             writer.interrupt();
@@ -87,26 +103,31 @@ public class Clients {
         }
     }
 
-    private void handle(String[] words) throws MQClientException {
-        switch (words[0]) {
-            case "open" -> open(JSON.parseObject(words[1]));
-            case "send" -> sender(words[2], words[3]).execute(() -> send(words[1], words[3], words[5]));
-            case "follow" -> follow(words[1], JSON.parseObject(words[2]));
-            default -> responses.add("error unknown request " + words[0]);
+    private void handle(String[] words) {
+        try {
+            switch (words[0]) {
+                case "open" -> open(JSON.parseObject(words[1]).getString("address"));
+                case "make" -> make(words[1]);
+                case "send" -> sender(words[2], words[3]).execute(() -> send(words[1], words[3], words[5]));
+                case "follow" -> follow(words[1], JSON.parseObject(words[2]));
+                default -> responses.add("error unknown request " + words[0]);
+            }
+        } catch (Exception e) {
+            responses.add("error " + oneLine(e));
         }
     }
 
-    private void open(JSONObject request) throws MQClientException {
-        nameServer = request.getString("address");
-        if (request.getIntValue("queues") > 0) { // the connection of a consumer names none
-            producer = new DefaultMQProducer("rmqbench");
-            producer.setNamesrvAddr(nameServer);
-            // A stall must count as latency. A retry would store a duplicate, which the audit blames on the broker.
-            producer.setSendMsgTimeout(30_000);
-            producer.setRetryTimesWhenSendFailed(0);
-            producer.start();
-        }
+    private void open(String address) {
+        this.address = address;
         responses.add("ready {}");
+    }
+
+    /** Starts the producer. The topic must exist. */
+    private void make(String topic) throws Exception {
+        if (producer == null) {
+            producer = library.producer(address, topic);
+        }
+        responses.add("made");
     }
 
     /** The first message of a topic goes alone. Otherwise every thread would look the route up, one after the other. */
@@ -119,45 +140,29 @@ public class Clients {
 
     private void send(String id, String topic, String body) {
         try {
-            SendStatus status = producer.send(new Message(topic, Base64.getDecoder().decode(body))).getSendStatus();
-            responses.add(status == SendStatus.SEND_OK ? "ack " + id : "fail " + id + " " + status);
+            producer.send(topic, Base64.getDecoder().decode(body));
+            responses.add("ack " + id);
         } catch (Exception e) {
-            responses.add("fail " + id + " " + e.toString().replace('\n', ' '));
+            responses.add("fail " + id + " " + oneLine(e));
         }
     }
 
-    @SuppressWarnings("deprecation")
-    private void follow(String group, JSONObject queues) throws MQClientException {
-        consumer = new DefaultMQPushConsumer(group);
-        consumer.setNamesrvAddr(nameServer);
-        consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
-        // With fixed queues no rebalance falls into a measurement.
-        consumer.setAllocateMessageQueueStrategy(new AllocateMessageQueueAveragely() {
-            @Override
-            public List<MessageQueue> allocate(String name, String self, List<MessageQueue> all, List<String> members) {
-                return all.stream()
-                    .filter(q -> queues.containsKey(q.getTopic()) && queues.getJSONArray(q.getTopic()).contains(q.getQueueId()))
-                    .toList();
-            }
-        });
-        for (String topic : queues.keySet()) {
-            consumer.subscribe(topic, "*");
-        }
-        consumer.registerMessageListener((MessageListenerConcurrently) (messages, context) -> {
-            messages.forEach(m -> responses.add("body " + Base64.getEncoder().encodeToString(m.getBody())));
-            return ConsumeConcurrentlyStatus.CONSUME_SUCCESS;
-        });
-        consumer.start();
-        consumer.getDefaultMQPushConsumerImpl().doRebalance(); // the client would wait for a second first
+    private void follow(String group, JSONObject queues) throws Exception {
+        consumer = library.consumer(address, group, queues, body -> responses.add("body " + Base64.getEncoder().encodeToString(body)));
     }
 
-    private void shutdown() {
+    /** Describes an exception by its first cause, which the outer ones often leave out. */
+    private static String oneLine(Throwable e) {
+        return e.getCause() != null ? oneLine(e.getCause()) : e.toString().replace('\n', ' ');
+    }
+
+    private void shutdown() throws IOException {
         senders.values().forEach(ExecutorService::shutdownNow);
         if (producer != null) {
-            producer.shutdown();
+            producer.close();
         }
         if (consumer != null) {
-            consumer.shutdown();
+            consumer.close();
         }
     }
 }

@@ -23,6 +23,10 @@ type client struct {
 
 // Connect implements [peer.System].
 func (s System) Connect(_ context.Context, _, addr string, c results.Cell) (peer.Client, error) {
+	return s.connect(addr, c)
+}
+
+func (s System) connect(addr string, c results.Cell) (*client, error) {
 	p, err := product.New(product.Options{NameServers: addr})
 	return &client{
 		Client:  p,
@@ -77,6 +81,15 @@ func (c *client) MakeTopics(ctx context.Context, topics []string) error {
 		}
 	}
 	return nil
+}
+
+// makeGroup makes a consumer group with the default settings.
+func (c *client) makeGroup(ctx context.Context, group string) error {
+	addr, err := c.leader(ctx)
+	if err != nil {
+		return err
+	}
+	return c.Admin().CreateGroup(ctx, addr, protocol.NewSubscriptionGroupConfig(group))
 }
 
 func (c *client) RemoveTopics(ctx context.Context, topics []string) error {

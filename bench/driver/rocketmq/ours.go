@@ -12,7 +12,7 @@ import (
 	"rmq/results"
 )
 
-// Ours is a broker of ours or a raft group of them, for [JavaOnRMQ], [peer.Driver.Failover] and [peer.Driver.PowerCut].
+// Ours is a broker of ours or a raft group of them, for the Java clients, [peer.Driver.Failover] and [peer.Driver.PowerCut].
 // Otherwise rmqbench reaches ours through package wire, with or without a fault.
 type Ours struct{ System }
 
@@ -45,7 +45,10 @@ func (Ours) Describe(_ string, c results.Cell) results.Target {
 }
 
 // Start implements [peer.System].
-func (Ours) Start(ctx context.Context, s *peer.Server) error {
+func (Ours) Start(ctx context.Context, s *peer.Server) error { return startOurs(ctx, s) }
+
+// startOurs starts the name server and the brokers, each with more lines of configuration.
+func startOurs(ctx context.Context, s *peer.Server, more ...string) error {
 	member := func(int) []string {
 		return []string{"brokerId=0", "brokerRole=ASYNC_MASTER"}
 	}
@@ -56,26 +59,27 @@ func (Ours) Start(ctx context.Context, s *peer.Server) error {
 		}
 	}
 
-	programs := map[string]string{nameServer: "mqnamesrv", broker: "mqbroker"}
-	for kind, name := range programs {
-		programs[kind], err = cluster.Programs{}.Path(name)
+	programs := map[string]program{}
+	for kind, name := range map[string]string{nameServer: "mqnamesrv", broker: "mqbroker"} {
+		path, err := cluster.Programs{}.Path(name)
 		if err != nil {
 			return err
 		}
+		command := func(conf string) *exec.Cmd {
+			cmd := exec.CommandContext(context.WithoutCancel(ctx), path, "-c", conf)
+			cmd.Dir = s.Dir
+			return cmd
+		}
+		programs[kind] = program{command, booted}
 	}
 
 	brokerConf := func(i int) []string {
-		lines := append(member(i), "httpPort=0")
+		lines := slices.Concat(member(i), more, []string{"httpPort=0"})
 		if s.Rests {
 			// It serves a whole run, so it deletes its log between loads, and has the segments of short rounds.
 			lines = slices.Concat(lines, retention(0), []string{"mappedFileSizeCommitLog=67108864"})
 		}
 		return lines
 	}
-	command := func(kind, conf string) *exec.Cmd {
-		cmd := exec.CommandContext(context.WithoutCancel(ctx), programs[kind], "-c", conf)
-		cmd.Dir = s.Dir
-		return cmd
-	}
-	return start(ctx, s, []string{"httpPort=0"}, brokerConf, command)
+	return start(ctx, s, []string{"httpPort=0"}, brokerConf, programs[nameServer], programs[broker])
 }

@@ -1,5 +1,5 @@
 // Package rocketmq starts Apache RocketMQ. It is loaded as ours is, by package wire through our Go client.
-// java.go loads either broker through Apache's Java client instead.
+// java.go loads either broker through one of Apache's Java clients instead, and grpc.go has what the gRPC client adds.
 package rocketmq
 
 import (
@@ -18,6 +18,7 @@ import (
 	"rmq/bench/driver/peer"
 	"rmq/bench/driver/wire"
 	"rmq/internal/factor"
+	"rmq/internal/lab/cluster"
 	"rmq/replication/modes"
 	"rmq/results"
 )
@@ -245,6 +246,14 @@ func (s System) Start(ctx context.Context, srv *peer.Server) error {
 		}
 	}
 
+	brokerCommand := func(conf string) *exec.Cmd {
+		return apacheJVM(ctx, srv, brokerHeap, "org.apache.rocketmq.broker.BrokerStartup", "-c", conf)
+	}
+	return startApache(ctx, srv, servers, more, program{brokerCommand, booted})
+}
+
+// startApache is [start] with Apache's name server, and the lines that all of Apache's brokers get.
+func startApache(ctx context.Context, srv *peer.Server, servers []string, more func(i int) []string, brokers program) error {
 	var resting []string
 	if srv.Rests {
 		resting = noTimeouts
@@ -259,18 +268,16 @@ func (s System) Start(ctx context.Context, srv *peer.Server) error {
 			"maxTransferCountOnMessageInDisk=4096", "maxTransferBytesOnMessageInDisk=4194304",
 		})
 	}
-	command := func(kind, conf string) *exec.Cmd {
-		heap := brokerHeap
-		class := "org.apache.rocketmq.broker.BrokerStartup"
-		if kind == nameServer {
-			heap = "256m"
-			class = "org.apache.rocketmq.namesrv.NamesrvStartup"
-		}
-		homes := []string{"-Drocketmq.home.dir=" + srv.Dir, "-Duser.home=" + srv.Dir}
-		args := append(slices.Concat(homes, opens), class, "-c", conf)
-		return srv.Java(ctx, heap, args...)
+	command := func(conf string) *exec.Cmd {
+		return apacheJVM(ctx, srv, "256m", "org.apache.rocketmq.namesrv.NamesrvStartup", "-c", conf)
 	}
-	return start(ctx, srv, servers, brokerConf, command)
+	return start(ctx, srv, servers, brokerConf, program{command, booted}, brokers)
+}
+
+// apacheJVM returns the command of one of Apache's servers. args begin with its main class.
+func apacheJVM(ctx context.Context, srv *peer.Server, heap string, args ...string) *exec.Cmd {
+	homes := []string{"-Drocketmq.home.dir=" + srv.Dir, "-Duser.home=" + srv.Dir}
+	return srv.Java(ctx, heap, slices.Concat(homes, opens, args)...)
 }
 
 // raft returns the lines that make each broker a member of one group.
@@ -302,6 +309,12 @@ const (
 // booted is printed by either kind once it has started.
 const booted = "boot success"
 
+// program is one kind of process.
+type program struct {
+	command func(conf string) *exec.Cmd // takes the path of its configuration
+	ready   string                      // it prints this once it has started
+}
+
 // start starts a name server and s.Nodes brokers. Beside the usual lines of configuration, the name server gets servers
 // and broker i gets more(i).
 func start(
@@ -309,7 +322,7 @@ func start(
 	s *peer.Server,
 	servers []string,
 	more func(i int) []string,
-	command func(kind, conf string) *exec.Cmd,
+	names, brokers program,
 ) error {
 	// The name server has the first port. Each broker has four: fast port, (unused), broker, replication.
 	const each = 4
@@ -317,22 +330,35 @@ func start(
 	if err != nil {
 		return err
 	}
-	launch := func(kind, name string, lines []string) error {
+	ready := map[*cluster.Process]string{}
+	launch := func(of program, name string, lines []string) error {
 		conf, err := s.Write(name+".conf", lines...)
 		if err != nil {
 			return err
 		}
-		_, err = s.Launch(name, command(kind, conf))
-		return err
+		p, err := s.Launch(name, of.command(conf))
+		if err != nil {
+			return err
+		}
+		ready[p] = of.ready
+		return nil
+	}
+	allReady := func() error {
+		for p, text := range ready {
+			if err := s.Printed(ctx, p, text); err != nil {
+				return err
+			}
+		}
+		return nil
 	}
 
 	s.Addr = "127.0.0.1:" + strconv.Itoa(first)
 	usual := []string{"listenPort=" + strconv.Itoa(first), "bindAddress=127.0.0.1"}
-	if err := launch(nameServer, nameServer, append(usual, servers...)); err != nil {
+	if err := launch(names, nameServer, append(usual, servers...)); err != nil {
 		return err
 	}
 	// The name server must be up first: brokers register when they start, and then only every 30 s.
-	if err := s.AllPrinted(ctx, booted); err != nil {
+	if err := allReady(); err != nil {
 		return err
 	}
 
@@ -356,17 +382,17 @@ func start(
 			"cleanFileForciblyEnable=false",
 			"flushDiskType=" + flushType(s.Flush),
 		}
-		if err := launch(broker, name, append(lines, more(i)...)); err != nil {
+		if err := launch(brokers, name, append(lines, more(i)...)); err != nil {
 			return err
 		}
 		// A slave finds its master when it registers, so the master must be up before the slave starts.
 		if s.Repl != "" {
-			if err := s.AllPrinted(ctx, booted); err != nil {
+			if err := allReady(); err != nil {
 				return err
 			}
 		}
 	}
-	return s.AllPrinted(ctx, booted)
+	return allReady()
 }
 
 // processAt returns the name of the broker process that listens on addr.

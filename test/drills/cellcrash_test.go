@@ -144,7 +144,7 @@ func killForGood(x *trial) {
 	default:
 		x.promoteSlave(leader)
 		if x.sync {
-			x.note("alone it stores, and says that there is no second copy")
+			x.note("the promoted slave stores new messages, and responds with SLAVE_NOT_AVAILABLE")
 			x.finish()
 			return
 		}

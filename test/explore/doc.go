@@ -1,5 +1,5 @@
 // Package explore plays stories in a small world: one to three brokers with their logs, replication and tables, on drives that lose
-// power, in a network that can be cut, under a virtual clock. It plays every ordered triple of events under every pair of switches, and
+// power, in a network that can be cut, under a virtual clock. It aims at every ordered triple of events under every pair of switches, and
 // shrinks what fails to its shortest story.
 //
 //	world_test.go    the machines and their brokers

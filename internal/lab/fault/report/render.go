@@ -128,7 +128,7 @@ func square(p fault.Promise, r *fault.Result) string {
 	case r == nil:
 		return string(p) + ": not run"
 	}
-	text := fmt.Sprintf("%s: %s (%d) n=%d", p, fault.Thousands(r.Sum.Acked), r.Sum.Lost, r.Runs)
+	text := fmt.Sprintf("%s: lost %d of %s, runs: %d", p, r.Sum.Lost, fault.Thousands(r.Sum.Acked), r.Runs)
 	if len(r.Red) > 0 {
 		return "**RED** " + text
 	}

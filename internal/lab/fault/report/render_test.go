@@ -58,8 +58,10 @@ func TestRender(t *testing.T) {
 	text, err := render(all)
 	require.NoError(t, err)
 	for _, want := range []string{
-		"| 0: 1,234,568 (0) n=2 | **RED** 0: 5 (1) n=1 | 0: not run |", "- **RED** F01 nS: key 9: 1 acknowledged message is lost", "- F01: a note",
-		"Open failures: 2.", "- **RED** a story", "failures: 1 open, 3 fixed", "| W: 9 (3) n=1 |", "4 runs, 2 faults, 1,234,582 acknowledged messages, 1 lost where none may be, 1 failed",
+		"| 0: lost 0 of 1,234,568, runs: 2 | **RED** 0: lost 1 of 5, runs: 1 | 0: not run |",
+		"- **RED** F01 nS: key 9: 1 acknowledged message is lost", "- F01: a note",
+		"Open failures: 2.", "- **RED** a story", "failures: 1 open, 3 fixed", "| W: lost 3 of 9, runs: 1 |",
+		"4 runs, 2 faults, 1,234,582 acknowledged messages, 1 lost where none may be, 1 failed",
 		"| aA | 2 | 2 | 4 | 1,500 | 0 | 7 | 2 |", "| full disk | 3 |", "Build: abc.\n\n| mode", "Build: not recorded for all runs.\n\nA cell",
 	} {
 		require.Contains(t, text, want)

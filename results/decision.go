@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/factor"
 	"rmq/internal/verdict"
 )
 
@@ -21,7 +22,7 @@ type Decision struct {
 	Low     float64 `json:"low"`
 	High    float64 `json:"high"`
 	Rounds  int     `json:"rounds"`
-	Verdict string  `json:"verdict"` // of B: better, worse, tied or undecided
+	Verdict string  `json:"verdict"` // of B: better, worse, tied, undecided, or between rivals "within 20 %"
 	// Means takes the place of the ratio where a round has a figure of 0, as in a loss: "0 vs 1.20 k", B first.
 	Means string `json:"means,omitempty"`
 
@@ -55,6 +56,7 @@ const metricThroughput = "throughput"
 
 // newDecision judges the evidence that judge holds.
 func newDecision(a, b *CellSummary, m Metric, rule verdict.Rule, judge func(verdict.Rule) verdict.Verdict) Decision {
+	rule.Rivals = areRivals(a.Cell, b.Cell)
 	d := Decision{A: a.ID, B: b.ID, CellA: a.ID, CellB: b.ID, Metric: m.Name, rule: rule, judge: judge}
 	if m.Name == "tput" {
 		d.Metric = metricThroughput
@@ -66,6 +68,11 @@ func newDecision(a, b *CellSummary, m Metric, rule verdict.Rule, judge func(verd
 		d.judge = byLoss(judge, b.mean(m) > 0)
 	}
 	return d.Among(1)
+}
+
+// areRivals reports whether one cell is of rmq, and the other of another system.
+func areRivals(a, b Cell) bool {
+	return factor.IsRMQ(a.Driver) && factor.IsOther(b.Driver) || factor.IsOther(a.Driver) && factor.IsRMQ(b.Driver)
 }
 
 // byLoss judges sides of which only one has lost messages. A single trial proves that it can.
@@ -101,7 +108,7 @@ func (d Decision) Among(k int) Decision {
 	return d
 }
 
-// Decided reports whether the verdict is better, worse or tied.
+// Decided reports whether more rounds are of no use.
 func (d Decision) Decided() bool { return d.Verdict != string(verdict.Undecided) }
 
 // ratio returns the decision as a [Ratio], in which above one is better.
@@ -202,7 +209,8 @@ func (r *Run) Decisions(s *Summary) []Decision {
 				d.A = sideName(from, varying, d.Tool)
 				d.B = sideName(to, varying, "")
 				d.Factor = step.factor
-				d.Asked = asked && i == 0
+				// A few stalls decide the p99 of a round, so rivals are judged by the median too.
+				d.Asked = asked && (i == 0 || name == "p50" && shared[0] == "p99" && areRivals(from, to))
 				if d.Rounds > 0 {
 					all = append(all, d)
 				}

@@ -340,6 +340,7 @@ var verdictOf = map[verdict.Outcome]Verdict{
 	verdict.Better:    Faster,
 	verdict.Worse:     Slower,
 	verdict.Tied:      Same,
+	verdict.Near:      Inconclusive,
 	verdict.Undecided: Inconclusive,
 }
 

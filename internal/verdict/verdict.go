@@ -3,7 +3,10 @@
 // A round gives one number. Its turns are not independent samples, and their median would hide a system's own stalls.
 package verdict
 
-import "math"
+import (
+	"math"
+	"slices"
+)
 
 // Outcome is the word for side B against side A.
 type Outcome string
@@ -12,13 +15,22 @@ type Outcome string
 const (
 	Better    Outcome = "better"
 	Worse     Outcome = "worse"
-	Tied      Outcome = "tied"      // the whole interval is within the band
-	Undecided Outcome = "undecided" // the interval has 1, and ratios outside the band
+	Tied      Outcome = "tied"        // the whole interval is within the band
+	Near      Outcome = "within 20 %" // of rivals: the interval has 1, and is within NearBand
+	Undecided Outcome = "undecided"   // the interval has 1, and ratios outside the band
 )
+
+// WorseFirst orders outcomes by what they show of side B, from a loss to a win.
+func WorseFirst(a, b Outcome) int {
+	order := []Outcome{Worse, Undecided, Near, Tied, Better}
+	return slices.Index(order, a) - slices.Index(order, b)
+}
 
 const (
 	// Band is the default difference that is of no interest.
 	Band = 0.05
+	// NearBand is the difference below which nobody chooses another system for its speed.
+	NearBand = 0.2
 	// Risk is the chance that one interval misses the true ratio. All looks of a run together err in about 5 %.
 	Risk = 0.01
 	// FirstLook is the number of rounds after which a run may first stop.
@@ -30,9 +42,10 @@ const widest = 20
 
 // Rule has the parameters of a comparison. The zero value compares two throughputs.
 type Rule struct {
-	Lower bool    // the lower figure is the better one
-	Band  float64 // 0: the default
-	NoTie bool    // the evidence shows only the order of the sides
+	Lower  bool    // the lower figure is the better one
+	Band   float64 // 0: the default
+	NoTie  bool    // the evidence shows only the order of the sides
+	Rivals bool    // the sides are different systems, and may end as Near
 	// Among is the number of comparisons of which any one would prove a claim, such as a loss to one of several rivals.
 	// They share the risk. 0 counts as 1.
 	Among int
@@ -95,6 +108,9 @@ func (r Rule) decide(mean, variance, freedom float64, rounds int) Verdict {
 	case math.Abs(mean)+reach <= math.Log1p(band) && !r.NoTie:
 		v.Outcome = Tied
 	case math.Abs(mean) <= reach:
+		if r.Rivals && math.Abs(mean)+reach <= math.Log1p(NearBand) && !r.NoTie {
+			v.Outcome = Near
+		}
 	case mean < 0 == r.Lower:
 		v.Outcome = Better
 	default:

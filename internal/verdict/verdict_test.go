@@ -27,23 +27,27 @@ func logsOf(xs ...float64) (logs []float64) {
 
 // Each outcome has its evidence, and swapping the sides mirrors it.
 func TestOutcomes(t *testing.T) {
-	mirror := map[Outcome]Outcome{Better: Worse, Worse: Better, Tied: Tied, Undecided: Undecided}
+	mirror := map[Outcome]Outcome{Better: Worse, Worse: Better, Tied: Tied, Near: Near, Undecided: Undecided}
 	for name, c := range map[string]struct {
 		rule   Rule
 		ratios []float64
 		want   Outcome
 	}{
-		"no round":         {Rule{}, nil, Undecided},
-		"one round":        {Rule{}, []float64{31}, Undecided},
-		"a large lead":     {Rule{}, []float64{20, 31, 42}, Better},
-		"a higher latency": {Rule{Lower: true}, []float64{20, 31, 42}, Worse},
-		"noise":            {Rule{}, []float64{0.63, 2.49, 1.29}, Undecided},
-		"no spread":        {Rule{}, []float64{1, 1}, Tied},
-		"a small lead":     {Rule{}, []float64{1.02, 1.021, 1.019}, Tied},
-		"a narrow band":    {Rule{Band: 0.01}, []float64{1.02, 1.021, 1.019}, Better},
-		"only the order":   {Rule{NoTie: true}, []float64{1, 1.001, 0.999}, Undecided},
-		"one rival":        {Rule{}, []float64{0.8, 0.85, 0.83, 0.89}, Worse},
-		"one of five":      {Rule{Among: 5}, []float64{0.8, 0.85, 0.83, 0.89}, Undecided},
+		"no round":                 {Rule{}, nil, Undecided},
+		"one round":                {Rule{}, []float64{31}, Undecided},
+		"a large lead":             {Rule{}, []float64{20, 31, 42}, Better},
+		"a higher latency":         {Rule{Lower: true}, []float64{20, 31, 42}, Worse},
+		"noise":                    {Rule{}, []float64{0.63, 2.49, 1.29}, Undecided},
+		"no spread":                {Rule{}, []float64{1, 1}, Tied},
+		"a small lead":             {Rule{}, []float64{1.02, 1.021, 1.019}, Tied},
+		"a narrow band":            {Rule{Band: 0.01}, []float64{1.02, 1.021, 1.019}, Better},
+		"only the order":           {Rule{NoTie: true}, []float64{1, 1.001, 0.999}, Undecided},
+		"equal builds":             {Rule{}, []float64{0.96, 1.04, 0.97, 1.03}, Undecided},
+		"equal rivals":             {Rule{Rivals: true}, []float64{0.96, 1.04, 0.97, 1.03}, Near},
+		"noisy rivals":             {Rule{Rivals: true}, []float64{0.9, 1.1, 0.92, 1.08}, Undecided},
+		"a rival ahead by a tenth": {Rule{Rivals: true}, []float64{0.9, 0.91, 0.89, 0.9}, Worse},
+		"one rival":                {Rule{}, []float64{0.8, 0.85, 0.83, 0.89}, Worse},
+		"one of five":              {Rule{Among: 5}, []float64{0.8, 0.85, 0.83, 0.89}, Undecided},
 	} {
 		logs := logsOf(c.ratios...)
 		require.Equal(t, c.want, c.rule.Paired(logs).Outcome, name)

@@ -23,7 +23,7 @@ type Contest struct {
 	Lead   float64 // above 1: rmq is better; 0 without a ratio
 	Proven bool    // the verdict is better
 
-	Verdict string // of rmq: better than each rival, worse than one, tied or undecided
+	Verdict string // of rmq: better than each rival, worse than one, tied, within 20 % or undecided
 	Ratio   string // of rmq's figure to Rival's, with its interval
 	Rounds  int    // of that ratio; pages show no verdict below four
 	Caveat  string // on sides whose figures may be too low, or are missing
@@ -110,8 +110,13 @@ func ContestRows(runs []*Renderer, subject func(Contest) string) [][]string {
 	for _, r := range runs {
 		all = append(all, r.Contests()...)
 	}
+	return ContestTable(all, subject)
+}
+
+// ContestTable is [ContestRows] for chosen contests.
+func ContestTable(all []Contest, subject func(Contest) string) [][]string {
 	// The latency to the consumer includes most of that to the ack, so such a cell would count twice.
-	all = slices.DeleteFunc(all, func(c Contest) bool { return c.Cell.Consumers > 0 && strings.HasPrefix(c.Figure, "p99 at") })
+	all = slices.DeleteFunc(slices.Clone(all), func(c Contest) bool { return c.Cell.Consumers > 0 && strings.Contains(c.Figure, " at ") })
 	slices.SortStableFunc(all, func(a, b Contest) int {
 		return cmp.Or(cmp.Compare(b.Figure, a.Figure), cmp.Compare(a.Cell.Window, b.Cell.Window))
 	})

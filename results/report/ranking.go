@@ -38,15 +38,17 @@ func servedCell(s system) *cellView {
 	return s.cell
 }
 
-func latencyAt(rate float64) figure {
-	return figure{metricNamed("p99"), "p99 at " + results.FormatRate(rate), func(s system) *cellView { return s.under(rate) }}
+func latencyAt(rate float64) figure { return scheduledFigure("p99", rate) }
+
+func scheduledFigure(metric string, rate float64) figure {
+	return figure{metricNamed(metric), metric + " at " + results.FormatRate(rate), func(s system) *cellView { return s.under(rate) }}
 }
 
 // figures returns all figures that the systems of the table may have.
 func (t *systemsTable) figures() []figure {
 	all := []figure{throughput, toConsumer, catchUp, duringCatchUp, ofNeighbour}
 	for _, rate := range t.schedules {
-		all = append(all, latencyAt(rate))
+		all = append(all, latencyAt(rate), scheduledFigure("p50", rate))
 	}
 	if main := t.mainFigure(); !slices.ContainsFunc(all, func(f figure) bool { return f.name == main.name }) {
 		all = append(all, main)
@@ -201,10 +203,7 @@ func (t *systemsTable) stand(f figure, own entry, rivals []entry, failed []syste
 }
 
 // worseFirst orders verdicts from worse to better.
-func worseFirst(a, b string) int {
-	order := []verdict.Outcome{verdict.Worse, verdict.Undecided, verdict.Tied, verdict.Better}
-	return slices.Index(order, verdict.Outcome(a)) - slices.Index(order, verdict.Outcome(b))
-}
+func worseFirst(a, b string) int { return verdict.WorseFirst(verdict.Outcome(a), verdict.Outcome(b)) }
 
 // word returns the verdict; "" with too few rounds.
 func (s standing) word() string { return string(ofDecision(s.decision).outcome) }

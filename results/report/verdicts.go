@@ -101,7 +101,7 @@ func (r *Renderer) mainVerdicts() []ratioRow {
 			rows = append(r.verdictRows(slices.DeleteFunc(first, inContest)), contests...)
 		}
 		// The list will be cut, which must not hide a regression.
-		order := []verdict.Outcome{verdict.Worse, verdict.Better, verdict.Undecided, "", verdict.Tied}
+		order := []verdict.Outcome{verdict.Worse, verdict.Better, verdict.Undecided, "", verdict.Near, verdict.Tied}
 		slices.SortStableFunc(rows, func(a, b ratioRow) int {
 			if a.outcome == "" && b.outcome == "" {
 				return cmp.Compare(a.lead(a.ratio), b.lead(b.ratio))
@@ -233,6 +233,9 @@ func (r *Renderer) howToDecide(rows []ratioRow) page.Text {
 	flag := "--reps"
 	if r.run.Manifest.BudgetS > 0 {
 		flag = "--budget"
+	}
+	if most, _ := strconv.Atoi(r.run.Manifest.Config["max-rounds"]); 0 < most && most <= len(r.run.Manifest.Order) {
+		flag = "--max-rounds"
 	}
 	switch {
 	case has(verdict.Undecided):

@@ -94,6 +94,8 @@ func (r *matrixRun) nextAgenda() (agenda, error) {
 	usable := map[string]bool{}
 	for _, c := range r.p.Cells {
 		limited := r.p.ScheduleReps > 0 && rounds >= r.p.ScheduleReps && c.FixedRate()
+		// Broken rounds do not count for a question, but must not keep a run going for ever.
+		limited = limited || r.p.MaxRounds > 0 && rounds >= r.p.MaxRounds+r.p.MaxRounds/3
 		usable[c.ID()] = !r.manifest.IsAbsent(c) && !limited
 		if rounds < r.p.plainRounds() && usable[c.ID()] {
 			a.cells[c.ID()] = true
@@ -104,7 +106,7 @@ func (r *matrixRun) nextAgenda() (agenda, error) {
 	open := 0
 	asked := slices.DeleteFunc(run.Decisions(sum), func(d results.Decision) bool { return !d.Asked })
 	for _, d := range asked {
-		if atLook(d.Rounds) && d.Among(sharingRisk(d, asked)).Decided() || !usable[d.CellA] || !usable[d.CellB] {
+		if r.p.settled(d.Rounds, d.Among(sharingRisk(d, asked)).Decided()) || !usable[d.CellA] || !usable[d.CellB] {
 			continue
 		}
 		if d.Tool != "" && run.Manifest.ToolOf(sum.Find(d.CellA, results.PartClosed).Cell).Why != "" {
@@ -117,7 +119,7 @@ func (r *matrixRun) nextAgenda() (agenda, error) {
 	}
 	checks := sum.Objectives()
 	for _, c := range checks {
-		settled := c.LatencyUS == 0 || atLook(c.Rounds) && c.Verdict != results.ObjectiveUndecided
+		settled := c.LatencyUS == 0 || r.p.settled(c.Rounds, c.Verdict != results.ObjectiveUndecided)
 		if !settled && usable[c.Cell] {
 			open++
 			a.cells[c.Cell] = true
@@ -133,12 +135,15 @@ func (r *matrixRun) nextAgenda() (agenda, error) {
 	return a, nil
 }
 
-func atLook(rounds int) bool { return rounds == verdict.LastLook(rounds) }
+// settled reports whether a question with so many rounds gets no more.
+func (p *Plan) settled(rounds int, decided bool) bool {
+	return decided && rounds == verdict.LastLook(rounds) || p.MaxRounds > 0 && rounds >= p.MaxRounds
+}
 
 // sharingRisk counts the decisions of which any one would be a loss to a rival, or a regression of a build, as d would.
 func sharingRisk(d results.Decision, all []results.Decision) (n int) {
 	for _, o := range all {
-		if o.Factor == d.Factor && (d.Factor == results.FactorBroker || d.Factor == "driver" && o.CellB == d.CellB) {
+		if o.Factor == d.Factor && (d.Factor == results.FactorBroker || d.Factor == "driver" && o.CellB == d.CellB && o.Metric == d.Metric) {
 			n++
 		}
 	}

@@ -183,6 +183,29 @@ func TestBudget(t *testing.T) {
 	})
 }
 
+// An undecided question ends with MaxRounds, and a decided one at its first look.
+func TestMaxRounds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		starts := 0
+		m := &machine{opening: func(side int, _ *fakeTarget) error {
+			if side == 2 {
+				starts++
+			}
+			return nil
+		}}
+		m.latency = func(side int, at time.Duration) time.Duration {
+			return ms(80, []float64{60, 100}[starts%2], 20)(side, at)
+		}
+		p := m.question(t, 3, "max")
+		p.Budget = 1000 * time.Hour
+		p.MaxRounds = 6
+		run, verdicts := decide(t, p)
+		require.Equal(t, "undecided", verdicts[0].Verdict)
+		require.Equal(t, 6, verdicts[0].Rounds)
+		require.Len(t, run.Cells[2].Reps, 4)
+	})
+}
+
 // An interrupted turn ends all sides, and the run resumes within that round.
 func TestInterruptedTurn(t *testing.T) {
 	labtest.Long(t)

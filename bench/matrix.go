@@ -32,6 +32,8 @@ type Plan struct {
 	// time is spent. Reps is then the least number of blocks. Searches and the warm-up of servers do not count.
 	// A slow target is measured for longer than Base says, unless Pinned has "duration" and "warmup".
 	Budget time.Duration
+	// MaxRounds, unless it is 0, ends a question that a Budget has not decided in so many rounds.
+	MaxRounds int
 	// Turns has the sides take turns also without a Budget.
 	Turns bool
 	// Curves adds the latency at further loads to a matrix, for cells with the default rate; see SessionAbilities.Next.

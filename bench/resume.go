@@ -45,7 +45,7 @@ func (p *Plan) resumed(ctx context.Context) (*results.Run, error) {
 func (p *Plan) differsFrom(m *results.Manifest) string {
 	names := slices.Concat(slices.Sorted(maps.Keys(m.Config)), slices.Sorted(maps.Keys(p.Config)))
 	for _, name := range names {
-		if m.Config[name] != p.Config[name] && name != "reps" && name != "budget" && name != factor.Replay {
+		if m.Config[name] != p.Config[name] && !slices.Contains([]string{"reps", "budget", "max-rounds", factor.Replay}, name) {
 			return fmt.Sprintf("--%s=%q", name, m.Config[name])
 		}
 	}

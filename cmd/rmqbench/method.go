@@ -11,6 +11,7 @@ import (
 	"rmq/bench"
 	"rmq/internal/factor"
 	"rmq/internal/shape"
+	"rmq/internal/verdict"
 	"rmq/results"
 )
 
@@ -22,19 +23,28 @@ const (
 	// tailMessages is the number of messages above its percentile that a round at a fixed rate should have.
 	tailMessages = 10
 	longRound    = 10 * time.Second
+	// noBudget is that of a run which only --max-rounds ends.
+	noBudget = 1000 * time.Hour
 )
 
 // chooseMethod decides between a fixed number of rounds and a budget, and gives the latter short rounds.
 func (f *runFlags) chooseMethod() error {
 	reps := f.all.Changed("reps")
-	budget := f.all.Changed("budget")
+	limit := "budget"
+	if f.all.Changed("max-rounds") {
+		limit = "max-rounds"
+		f.preset("budget", noBudget.String())
+	}
+	budget := f.all.Changed(limit)
 	switch {
+	case limit == "max-rounds" && f.draft.MaxRounds < verdict.FirstLook:
+		return usage("--max-rounds=%d is too few for a verdict: use %d or more, such as 30", f.draft.MaxRounds, verdict.FirstLook)
 	case budget && reps:
-		return usage("--budget with --reps: rounds end with one or the other, leave one of them out")
+		return usage("--%s with --reps: rounds end with one or the other, leave one of them out", limit)
 	case budget && f.draft.Keep:
-		return usage("--budget with --keep: the stores of any number of rounds could fill the disk, use --reps")
+		return usage("--%s with --keep: the stores of any number of rounds could fill the disk, use --reps", limit)
 	case budget && f.against != "":
-		return usage("--budget with --against: that has a fixed number of rounds, compare the brokers with --broker=OLD,NEW")
+		return usage("--%s with --against: that has a fixed number of rounds, compare the brokers with --broker=OLD,NEW", limit)
 	}
 	f.decides = budget || !reps && !f.quick && !f.draft.Keep && f.against == ""
 	if f.draft.Resume && !budget {
@@ -58,7 +68,7 @@ func (f *runFlags) chooseMethod() error {
 		return err
 	}
 	f.preset("probe-budget", "6s")
-	if startsPeers(cells) {
+	if startsPeers(cells) && !budget {
 		f.preset("budget", "10m") // a round with a rival's own tool takes a minute
 	}
 	duration, warmup := shortRound(cells)

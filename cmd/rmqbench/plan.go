@@ -139,7 +139,10 @@ func (f *runFlags) preview(plan bench.Plan, stdout, stderr io.Writer) error {
 	}
 	_, err = fmt.Fprintf(stdout, "\ncells       %d, with --driver=%s\nrounds      %d\ntime        about %v\ndisk space  up to %s\n",
 		len(p.Cells), strings.Join(drivers, ","), p.Reps, (took * time.Duration(f.builds())).Round(time.Second), results.FormatBytes(float64(bytes)))
-	if err == nil && p.Budget > 0 {
+	if err == nil && p.MaxRounds > 0 {
+		_, err = fmt.Fprintf(stdout, "at most     %d rounds, which are added while a question is undecided\n", p.MaxRounds)
+	}
+	if err == nil && p.Budget > 0 && p.Budget != noBudget {
 		_, err = fmt.Fprintf(stdout, "budget      %v, within which rounds are added while a question is undecided\n", p.Budget)
 	}
 	traces, _ := f.choice(factor.Replay) // plan has checked them

@@ -119,6 +119,7 @@ func (f *runFlags) declare(fl *pflag.FlagSet) {
 	fl.Var(typed(&base.Duration, factor.Duration, "10s"), "duration", "`time` of each cell in a round (default 1s or 2s; with --reps 10s)")
 	fl.Var(typed(&f.budget, atLeast(1, "measures nothing: use a time such as 1m"), "3m"), "budget",
 		"`time` for adding rounds until every comparison is decided (default 3m; with other brokers 10m)")
+	fl.IntVar(&f.draft.MaxRounds, "max-rounds", 0, "add rounds without a --budget, until every comparison is decided or has this `number`")
 	fl.IntVar(&f.draft.Reps, "reps", 3, "a fixed `number` of rounds, without turns (default until decided)")
 	fl.BoolVar(&f.quick, "quick", false, "a first result within 90 seconds: flush × replication in one round; with --driver, --repl or --topics, flush × topics")
 	fl.BoolVar(&f.quick, "smoke", false, "the same as --quick")

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"io"
 	"os"
 	"os/exec"
@@ -35,7 +36,7 @@ func runMake(t *testing.T, args ...string) string {
 // plannedCells returns the cells that make report measures in a step.
 func plannedCells(t *testing.T, step string) []results.Cell {
 	t.Helper()
-	out := runMake(t, "-s", "-o", "report-peers", "report-"+step, "STEPS="+step, `MEASURE=printf '%s\n'`, "REPORT_DIR="+t.TempDir())
+	out := runMake(t, "-s", "-o", "report-peers", "report-"+step, "LOGS=", `MEASURE=printf '%s\n'`, "REPORT_DIR="+t.TempDir())
 
 	var f runFlags
 	f.declare(pflag.NewFlagSet(step, pflag.ContinueOnError))
@@ -49,17 +50,38 @@ func plannedCells(t *testing.T, step string) []results.Cell {
 	return cells
 }
 
-// Proves that make report measures no cell twice beside other systems.
-func TestReportMeasuresEachCellOnce(t *testing.T) {
+// Proves that each piece has rmq and one rival, under the same loads and in one durability class.
+func TestPiecesHaveTwoSides(t *testing.T) {
 	labtest.Needs(t, labtest.Tool("make"))
-	steps := map[string]string{}
-	for _, step := range []string{"java", "brokers", "brokers-durable", "batching", "steady", "engine", "reads"} {
-		cells := plannedCells(t, step)
-		require.NotEmpty(t, cells, step)
-		for _, c := range cells {
-			assert.Empty(t, steps[c.ID()], "%s has %s too", step, c.ID())
-			steps[c.ID()] = step
+	pieces := strings.Fields(runMake(t, "-s", "--eval=pieces: ; @echo $(ALL_PIECES)", "pieces"))
+	require.Greater(t, len(pieces), 15)
+	for _, piece := range pieces {
+		cells := plannedCells(t, piece)
+		for _, question := range results.Questions(cells) {
+			require.Len(t, question, 2, piece)
+			rival, own := cells[question[0]], cells[question[1]]
+			assert.Contains(t, piece, "vs-"+rival.Driver+".")
+			assert.True(t, factor.IsRMQ(own.Driver), piece)
+			assert.Equal(t, cells[0].Flush+cells[0].Repl, own.Flush+own.Repl, piece)
 		}
+	}
+}
+
+// Proves that a step from the last report is measured again, except for the trials of a rival whose version is the same.
+func TestReportKeepsTrialsOfRivals(t *testing.T) {
+	labtest.Needs(t, labtest.Tool("make"))
+	version := strings.TrimSpace(runMake(t, "-s", "--eval=version: ; @echo $(call version_of,kafka)", "version"))
+	for _, c := range []struct {
+		driver, version string
+		kept            bool
+	}{{"kafka", version, true}, {"kafka", "3.0.0", false}, {"ours", version, false}} {
+		dir := t.TempDir()
+		step := filepath.Join(dir, "failover-systems."+c.driver)
+		trials := outage.Run{Systems: []outage.System{{Driver: c.driver, Target: results.Target{Version: c.version}}}}
+		require.NoError(t, trials.Write(step))
+		require.NoError(t, os.WriteFile(filepath.Join(step, "earlier"), nil, 0o644))
+		out := runMake(t, "-s", "-o", "report-peers", "report-"+filepath.Base(step), "MEASURE=echo", "REPORT_DIR="+dir)
+		assert.Equal(t, c.kept, out == "", c)
 	}
 }
 
@@ -67,9 +89,9 @@ func TestReportMeasuresEachCellOnce(t *testing.T) {
 func TestReportSkipsCompleteSteps(t *testing.T) {
 	labtest.Needs(t, labtest.Tool("make"))
 	dir := t.TempDir()
-	_, err := resultstest.Write(filepath.Join(dir, "java"), resultstest.Known(plannedCells(t, "java")[:1], 1, knownSpeeds))
+	_, err := resultstest.Write(filepath.Join(dir, "reads"), resultstest.Known(plannedCells(t, "reads")[:1], 1, knownSpeeds))
 	require.NoError(t, err)
-	args := []string{"-s", "-o", "report-peers", "report-java", "MEASURE=echo", "REPORT_DIR=" + dir}
+	args := []string{"-s", "-o", "report-peers", "report-reads", "MEASURE=echo", "REPORT_DIR=" + dir}
 	assert.Empty(t, runMake(t, args...))
 	assert.Contains(t, runMake(t, append(args, "BUDGET=1h")...), "--budget=1h")
 }
@@ -101,14 +123,12 @@ func knownSpeeds(c results.Cell, round int) resultstest.Truth {
 		t.PerS = 400e3
 	case c.Driver == "nats" && c.Flush == "async" && c.Repl == "raft" && round%2 == 1:
 		t.PerS = 210e3 // its spread reaches rmq
-	case c.Driver == "pulsar":
-		t.PerS = 40e3
+	case c.Driver == "nats" && c.Window == 1 && c.Repl == "none":
+		t.PerS = []float64{190e3, 210e3}[round%2]
 	case c.Repl == "sync" && c.Linked():
 		t.PerS = 100e3
 	case c.Repl == "sync":
 		t.PerS = 180e3
-	case c.Masters() > 1:
-		t.PerS = 160e3
 	}
 	if c.NeighbourPerS() > 0 {
 		t.NeighbourP99US = t.P99US
@@ -123,17 +143,16 @@ func knownSpeeds(c results.Cell, round int) resultstest.Truth {
 func knownReport(t *testing.T) (dir string, brokers *results.Store) {
 	t.Helper()
 	dir = t.TempDir()
-	write := func(step string, more ...results.Cell) *results.Store {
-		st, err := resultstest.Write(filepath.Join(dir, step), resultstest.Known(append(plannedCells(t, step), more...), 4, knownSpeeds))
+	write := func(step string) *results.Store {
+		st, err := resultstest.Write(filepath.Join(dir, step), resultstest.Known(plannedCells(t, step), 4, knownSpeeds))
 		require.NoError(t, err)
 		return st
 	}
-	brokers = write("brokers")
-	// As in older archives, one table has rmq at full speed and its rivals only at a fixed rate.
-	synced := plannedCells(t, "modes-waiting")[0]
-	synced.Flush = "sync"
-	write("brokers-durable", synced)
-	for _, step := range []string{"java", "modes-waiting", "modes-link", "modes-streaming"} {
+	brokers = write("vs-nats.cached")
+	for _, step := range []string{
+		"vs-kafka.cached", "vs-kafka.synced", "vs-nats.synced", "vs-nats.cached3", "vs-kafka.cached3", "vs-rocketmq-java.cached",
+		"vs-rocketmq-java.synced", "modes-link", "modes-streaming",
+	} {
 		write(step)
 	}
 
@@ -149,11 +168,12 @@ func knownReport(t *testing.T) (dir string, brokers *results.Store) {
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "powercut-async"), 0o755))
 	require.NoError(t, cuts.Write(filepath.Join(dir, "powercut-async")))
 
-	kills := outage.Run{Version: "0.1.0", Started: resultstest.Epoch, Systems: []outage.System{
-		{Driver: "rocketmq-dledger", Target: results.Target{Name: "DLedger"}, NextUS: []float64{7e6, 9e6, 8e6}},
-	}}
-	require.NoError(t, os.Mkdir(filepath.Join(dir, "failover-systems"), 0o755))
-	require.NoError(t, kills.Write(filepath.Join(dir, "failover-systems")))
+	for driver, next := range map[string][]float64{"rocketmq-dledger": {7e6, 9e6, 8e6, 8e6}, "ours": {1e4, 2e4, 1e4, 2e4}} {
+		kills := outage.Run{Version: "0.1.0", Started: resultstest.Epoch, Systems: []outage.System{
+			{Driver: driver, Target: results.Target{Name: driver}, NextUS: next},
+		}}
+		require.NoError(t, kills.Write(filepath.Join(dir, "failover-systems."+driver)))
+	}
 	return dir, brokers
 }
 
@@ -185,58 +205,71 @@ func TestReportOfKnownResults(t *testing.T) {
 	root := publishReport(t, dir, emptyOverview)
 	page := textOf(t, root, "docs/PERFORMANCE.md")
 	for _, want := range []string{
-		"| async | sync | 180 k (180–180) | 1 ms | 180 k (180–180) | 1 ms | 100 k (100–100) |",
+		"| async | sync | 180 k (180–180) | 1 ms | 100 k (100–100) |",
 		"| throughput, 4 × 256 | page cache, 1 node | 200 k msg/s | kafka, 100 k msg/s | better: rmq wins, 2.00 × (2.00 to 2.00) |",
 		"| throughput, 4 × 256 | fsync, 1 node | 200 k msg/s | kafka, 400 k msg/s | worse: rmq loses, 0.50 × (0.50 to 0.50) |",
 		"| throughput, 4 × 256 | page cache, majority | 200 k msg/s | nats, 155 k msg/s | undecided, 1.38 ×",
+		"| throughput, 64 × 1 | page cache, 1 node | 200 k msg/s | nats, 200 k msg/s | within 20 %, 1.00 ×",
 		"| p99 of the low-rate producer | page cache, 1 node | failed | kafka, 2 ms | undecided, no figure to compare |",
-		"0.90 (0.90–0.90) at 64 × 1, 0.50 (0.50–0.50) over a 1 ms link | holds; over the link not reproduced |",
+		"| p50 at 1 k msg/s | fsync, 1 node | 500 µs | kafka, 1 ms | better: rmq wins, 0.50 ×",
 		"| throughput, 64 × 1 | fsync, 1 node | 200 k msg/s | rocketmq-java, 100 k msg/s | better: rmq wins, 2.00 ×",
-		"two of rmq have 0.80 (0.80–0.80)",
-		"pulsar, sync flush: 40 k (40.0–40.0) at 4 × 256, p50 1 ms; a lower bound | undecided |",
-		"| DLedger | 8 s | 9 s | 0 | 3 |",
+		"| p99 at 1,000 msg/s | `bin/rmqbench --driver=kafka,ours --load=waiting --rate=1000 --max-rounds=30",
+		"| rocketmq-dledger | 8 s | 9 s | 0 | 4 | better |",
 		"| kafka | lost 40 s | – | – |",
 		"| rabbitmq | not readable | – | – |",
 		"60000, 20 times Linux's default",
-		"but not RocketMQ | – | not measured |",
 	} {
 		assert.Contains(t, page, want)
 	}
 	tables := textOf(t, root, "docs", performance.TablesFile)
 	assert.Contains(t, tables, "cannot open queue", "without the directory")
-	assert.Contains(t, tables, "| pulsar | – | – |", "at 64 × 1 it has only a fixed rate, which is not its throughput")
+	assert.Equal(t, 1, strings.Count(page, "| throughput, 4 × 256 | fsync, 1 node |"), "one row for both rivals")
+	assert.Contains(t, tables, "| throughput, 4 × 256 | fsync, 1 node | 200 k msg/s | nats, 100 k msg/s | better")
 	assert.Regexp(t, `(?s)^before\n.*64 threads \| 200 k msg/s \| rocketmq-java, 100 k msg/s.*bulk job \| failed.*\nafter\n$`, textOf(t, root, "README.md"))
-	assert.Regexp(t, `p99 at 1,000 msg/s \| \d.*--load=waiting --rate=1000`, textOf(t, root, "README.md"))
+	assert.Regexp(t, `p99 at 1,000 msg/s \| 1 ms \| kafka, 2 ms \| 0.50 × .* better`, textOf(t, root, "README.md"))
 	sameFiles(t, root, publishReport(t, filepath.Join(root, "docs", performance.ArchiveFile), emptyOverview))
 
-	// A report that is not one whole measurement writes nothing.
+	// A piece of another build is named in the rows that it decides, and an incomplete one writes nothing.
 	out := publication{page: filepath.Join(t.TempDir(), "PAGE.md")}
 	m, err := brokers.Manifest()
 	require.NoError(t, err)
 	m.Version = "0.2.0"
 	require.NoError(t, brokers.WriteManifest(m))
-	require.ErrorContains(t, out.writeReport(io.Discard, dir), "measure all with one build")
+	page = textOf(t, publishReport(t, dir, emptyOverview), "docs/PERFORMANCE.md")
+	assert.Regexp(t, `within 20 %.*build 0.2.0 \|`, page)
+	assert.Equal(t, 1, strings.Count(page, "0.2.0"))
 	m.Complete = false
 	require.NoError(t, brokers.WriteManifest(m))
-	require.ErrorContains(t, out.writeReport(io.Discard, dir), "step brokers: it is incomplete")
+	require.ErrorContains(t, out.writeReport(io.Discard, dir), "step vs-nats.cached: it is incomplete")
 	require.NoFileExists(t, out.page)
 }
 
-// Proves that a rival's point of another build is named, and that one of rmq is rejected.
-func TestPointOfAnotherBuild(t *testing.T) {
+// Proves that the archive keeps the settings that a piece has used for its rival, and no others.
+func TestArchiveKeepsSettings(t *testing.T) {
 	labtest.Long(t)
-	dir, _ := knownReport(t)
-	point := filepath.Join(dir, "topics", "kafka-1-0")
-	st, err := resultstest.Write(point, resultstest.Known(plannedCells(t, "batching")[:1], 1, knownSpeeds))
+	dir, piece := knownReport(t)
+	m, err := piece.Manifest()
 	require.NoError(t, err)
-	m, err := st.Manifest()
-	require.NoError(t, err)
-	m.Version = "0.2.0"
-	require.NoError(t, st.WriteManifest(m))
-	page := textOf(t, publishReport(t, dir, emptyOverview), "docs/PERFORMANCE.md")
-	require.Contains(t, page, "0.2.0, measured these points of rivals: `kafka-1-0`.")
+	rival := m.Cells[0].ID()
+	m.Searches = []*results.Search{{Cell: rival, Tries: []results.Try{{}}}}
+	require.NoError(t, piece.WriteManifest(m))
+	const settings = "cache/rmqbench/settings"
+	for name, run := range map[string]string{"used.json": m.RunID, "older.json": "another run"} {
+		text, err := json.Marshal(results.Search{Cell: rival, FromRun: run})
+		require.NoError(t, err)
+		require.NoError(t, results.WriteFileAtomic(filepath.Join(dir, settings, name), text))
+	}
 
-	require.NoError(t, os.Rename(point, filepath.Join(dir, "topics", "lite-1-0")))
-	out := publication{page: filepath.Join(t.TempDir(), "PAGE.md")}
-	require.ErrorContains(t, out.writeReport(io.Discard, dir), "measure all with one build")
+	root := publishReport(t, dir, emptyOverview)
+	next := filepath.Join(t.TempDir(), "report")
+	require.NoError(t, os.MkdirAll(next+"-bin/programs", 0o755))
+	for _, name := range []string{"rmqbench", "programs/mqbroker"} {
+		require.NoError(t, os.WriteFile(next+"-bin/"+name, nil, 0o755))
+	}
+	runMake(t, "-s", "-o", "build", "report-peers", "SYSTEMS=ours", "LOGS=", "BIN="+next+"-bin", "REPORT_DIR="+next,
+		"PAGE="+filepath.Join(root, "docs/PERFORMANCE.md"))
+	require.FileExists(t, filepath.Join(next, settings, "used.json"))
+	require.NoFileExists(t, filepath.Join(next, settings, "older.json"))
+	require.FileExists(t, filepath.Join(next, "vs-nats.cached/earlier"))
+	sameFiles(t, root, publishReport(t, next, emptyOverview))
 }

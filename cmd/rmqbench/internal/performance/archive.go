@@ -3,7 +3,9 @@ package performance
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"compress/gzip"
+	"encoding/json"
 	"errors"
 	"io"
 	"io/fs"
@@ -15,6 +17,7 @@ import (
 
 	"rmq/cmd/rmqbench/internal/outage"
 	"rmq/cmd/rmqbench/internal/sweep"
+	"rmq/internal/factor"
 	"rmq/results"
 )
 
@@ -42,18 +45,18 @@ func Pack(dir string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := packer{dir: abs, out: tar.NewWriter(packed), header: tar.Header{Mode: 0o644, ModTime: r.started}}
+	p := packer{dir: abs, out: tar.NewWriter(packed), header: tar.Header{Mode: 0o644, ModTime: r.usual().Started}}
 
 	points, err := fs.Glob(os.DirFS(dir), topics+"/*-*")
 	if err != nil {
 		return nil, err
 	}
-	for _, step := range slices.Concat(allSteps, points) {
+	for _, step := range slices.Concat(r.steps, points) {
 		if err := errors.Join(p.addRun(step), p.addFiles(step)); err != nil {
 			return nil, err
 		}
 	}
-	err = errors.Join(p.out.Close(), packed.Close())
+	err = errors.Join(p.addSettings(r), p.out.Close(), packed.Close())
 	return b.Bytes(), err
 }
 
@@ -88,6 +91,38 @@ func (p packer) addFiles(step string) error {
 			return err
 		}
 		if err := p.add(path.Join(step, name), content); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// settingsDir is where the runs of make report keep the outcomes of their searches.
+const settingsDir = "cache/rmqbench/settings"
+
+// addSettings adds the settings of rivals that the pieces have used. Their names cover the rival's version and the machine, so
+// the next report searches only for what has changed.
+func (p packer) addSettings(r *Report) error {
+	used := map[[2]string]bool{} // by cell, and the run that has searched
+	for _, step := range r.stepsOf(piecePrefix) {
+		m := r.runs[step].Run().Manifest
+		for _, c := range m.Cells {
+			if s := m.SearchOf(c); s != nil && factor.IsOther(c.Driver) {
+				used[[2]string{s.Cell, cmp.Or(s.FromRun, m.RunID)}] = true
+			}
+		}
+	}
+	names, err := fs.Glob(os.DirFS(p.dir), settingsDir+"/*.json")
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		content, err := os.ReadFile(filepath.Join(p.dir, name))
+		var s results.Search
+		if err == nil && json.Unmarshal(content, &s) == nil && used[[2]string{s.Cell, s.FromRun}] {
+			err = p.add(name, content)
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -6,9 +6,18 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/factor"
 	"rmq/internal/page"
+	"rmq/internal/verdict"
 	"rmq/results"
 	"rmq/results/report"
+)
+
+// The drivers of rmq that have the same client as a rival's. Each has a table of its own.
+const (
+	ours     = factor.Ours
+	oursJava = "ours-java"
+	oursGRPC = "ours-grpc"
 )
 
 // subject names the figure and the load.
@@ -20,6 +29,9 @@ func subject(c report.Contest) string {
 	if c.Cell.SizeBytes != 1<<10 {
 		text += ", " + c.Cell.Level("size")
 	}
+	if c.Cell.Topics > 1 {
+		text += ", " + counted(c.Cell.Topics, "topic")
+	}
 	switch {
 	case c.Cell.Extra[results.FactorRetain] != "":
 		text += ", retention"
@@ -29,35 +41,83 @@ func subject(c report.Contest) string {
 	return text
 }
 
-// contests returns the comparisons with other brokers in some steps.
-func (r *Report) contests(steps ...string) page.Rows {
-	var runs []*report.Renderer
-	for _, step := range steps {
-		if run := r.runs[step]; run != nil {
-			runs = append(runs, run)
+// contest is a comparison with the step that has measured it.
+type contest struct {
+	report.Contest
+	step string
+}
+
+// row is equal for the contests of one load and durability class.
+func (c contest) row() string {
+	return fmt.Sprint(subject(c.Contest), c.Class.Means(), c.Cell.Consumers > 0)
+}
+
+// deciding returns one contest for each load and class in which a driver of rmq has rivals: that with rmq's weakest verdict,
+// and then with its smallest lead. A win has to beat each rival, so the rivals need no common rounds.
+func (r *Report) deciding(driver string) (all []contest) {
+	usual := r.usual()
+	for _, step := range append(r.stepsOf(piecePrefix), steady) {
+		if len(r.all(step, levels{"driver": driver})) == 0 {
+			continue
+		}
+		for _, c := range r.runs[step].Contests() {
+			if other := r.origins[step].differs(usual); other != "" {
+				c.Caveat = strings.TrimPrefix(c.Caveat+"; "+other, "; ")
+			}
+			next := contest{c, step}
+			i := slices.IndexFunc(all, func(c contest) bool { return c.row() == next.row() })
+			if i < 0 {
+				all = append(all, next)
+			} else if weakerFirst(c, all[i].Contest) < 0 {
+				all[i] = next
+			}
 		}
 	}
-	t := report.ContestRows(runs, subject)
+	slices.SortStableFunc(all, func(a, b contest) int { return cmp.Compare(a.Class, b.Class) })
+	return all
+}
+
+func weakerFirst(a, b report.Contest) int {
+	return cmp.Or(verdict.WorseFirst(verdict.Outcome(a.Verdict), verdict.Outcome(b.Verdict)), cmp.Compare(a.Lead, b.Lead))
+}
+
+// contests returns the table of a driver of rmq against its rivals.
+func (r *Report) contests(driver string) page.Rows {
+	var all []report.Contest
+	for _, c := range r.deciding(driver) {
+		all = append(all, c.Contest)
+	}
+	return contestTable(all)
+}
+
+func contestTable(all []report.Contest) page.Rows {
+	t := report.ContestTable(all, subject)
 	return rows(t[1:]).under(t[0]...)
 }
 
-// memory lists the peak of each single server without the page cache, the smallest first.
-func (r *Report) memory() string {
-	cells := r.all(brokers, streaming)
-	slices.SortStableFunc(cells, func(a, b cell) int { return cmp.Compare(a.TargetRSSAnon, b.TargetRSSAnon) })
-	var said []string
-	for _, c := range cells {
-		said = append(said, c.system()+" "+results.FormatBytes(float64(c.TargetRSSAnon)))
+// pieceContests returns all verdicts of a piece, and nil for one of a log.
+func (r *Report) pieceContests(step string) page.Rows {
+	if len(r.all(step, levels{"driver": factor.Embedded})) > 0 {
+		return nil
 	}
-	return listed(said)
+	return contestTable(r.runs[step].Contests())
 }
 
-func listed(items []string) string { return cmp.Or(strings.Join(items, ", "), notMeasured) }
-
-func (r *Report) neighbourRows() (t rows) {
-	for _, c := range r.all(brokers, neighbour) {
-		n := cmp.Or(c.Neighbour, &results.NeighbourSummary{})
-		t.add(c.system(), c.time(n.P50.Median), c.time(n.P99.Median), c.time(n.PaceP99), fmt.Sprint(n.Failed), c.rankedThroughput())
+// memory lists the highest peak of each single server without the page cache, the smallest first.
+func (r *Report) memory() string {
+	peaks := map[string]int64{}
+	var names []string
+	for _, step := range r.stepsOf(piecePrefix) {
+		for _, c := range r.all(step, streaming) {
+			if _, ok := peaks[c.system()]; !ok {
+				names = append(names, c.system())
+			}
+			peaks[c.system()] = max(peaks[c.system()], c.TargetRSSAnon)
+		}
 	}
-	return t
+	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(peaks[a], peaks[b]) })
+	for i, name := range names {
+		names[i] += " " + results.FormatBytes(float64(peaks[name]))
+	}
+	return cmp.Or(strings.Join(names, ", "), notMeasured)
 }

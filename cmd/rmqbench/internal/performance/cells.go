@@ -4,15 +4,17 @@ import (
 	"fmt"
 	"maps"
 
-	"rmq/internal/factor"
 	"rmq/internal/page"
 	"rmq/internal/verdict"
 	"rmq/replication/modes"
 	"rmq/results"
 )
 
-// none is printed in place of a figure that was not measured.
-const none = "–"
+// These are printed in place of a figure, and of a verdict, that was not measured.
+const (
+	none        = "–"
+	notMeasured = "not measured"
+)
 
 // levels select cells by their factors.
 type levels map[string]string
@@ -33,15 +35,12 @@ func (l levels) match(c results.Cell) bool {
 	return true
 }
 
-// The loads of the step brokers, on one node that acknowledges from its page cache.
+// The loads, on one node that acknowledges from its page cache.
 var (
 	plain = levels{"flush": "async", "repl": modes.None, "rate": "max", "masters": "1", results.FactorLinkDelay: "0s"}
 
-	waiting   = plain.with("load", "waiting")
 	streaming = plain.with("load", "streaming")
-	neighbour = plain.with("load", "neighbour")
-	lowRate   = waiting.with("rate", "1000")
-	distant   = waiting.with(results.FactorLinkDelay, "1ms")
+	distant   = plain.with("load", "waiting").with(results.FactorLinkDelay, "1ms")
 )
 
 // cell is the summary of a cell. It has no rounds if it was not measured.
@@ -80,14 +79,6 @@ func (r *Report) firstOf(l levels, steps ...string) (c cell) {
 	}
 	return c
 }
-
-// broker returns a cell of the comparison of brokers.
-func (r *Report) broker(driver string, l levels) cell {
-	return r.firstOf(l.with("driver", driver), brokers, durable)
-}
-
-// ours is the driver of rmq's brokers.
-const ours = factor.Ours
 
 func (c cell) usable() bool { return c.Reps > 0 && c.Comparable() }
 
@@ -150,27 +141,24 @@ func countWithSpread(e results.Estimate) string {
 	return fmt.Sprintf("%s (%s–%s)", text, end(e.Interval.Lo), end(e.Interval.Hi))
 }
 
-// against returns the verdict on c against a cell of the same step. It has no rounds if either has no figure.
-func (c cell) against(base cell, metric string) results.Decision {
-	if !c.usable() || !base.usable() || c.run != base.run {
+// against returns the verdict on the throughput of c against a cell of the same step. It has no rounds if either has no figure.
+func (c cell) against(base cell) results.Decision {
+	if !c.usable() || !base.usable() {
 		return results.Decision{}
 	}
-	m, _ := results.MetricByName(metric) // it exists
+	m, _ := results.MetricByName("tput") // it exists
 	return c.run.Decide(base.CellSummary, c.CellSummary, m)
 }
 
-// share returns the throughput of c as a share of that of base.
-func (c cell) share(base cell) results.Decision { return c.against(base, "tput") }
-
-// ratioText prints "0.91 (0.80–1.02)".
-func ratioText(d results.Decision) string {
+// verdictText prints "better, 1.30 × (1.10 to 1.54)".
+func verdictText(d results.Decision) string {
 	switch {
 	case d.Rounds == 0:
 		return none
 	case d.Rounds < verdict.FirstLook:
-		return fmt.Sprintf("%.2f", d.Ratio)
+		return fmt.Sprintf("%.2f × (%s)", d.Ratio, counted(d.Rounds, "round"))
 	}
-	return fmt.Sprintf("%.2f (%.2f–%.2f)", d.Ratio, d.Low, d.High)
+	return fmt.Sprintf("%s, %.2f × (%.2f to %.2f)", d.Verdict, d.Ratio, d.Low, d.High)
 }
 
 // rows are the body of a table, whose heads are in a template.

@@ -1,7 +1,6 @@
 package performance
 
 import (
-	"cmp"
 	"embed"
 	"fmt"
 	"io"
@@ -44,37 +43,36 @@ func (r *Report) Durability() func(io.Writer) error {
 
 func (r *Report) fill(w io.Writer, name string) error {
 	t, err := template.New(name).Funcs(template.FuncMap{
-		"day":     func() string { return r.started.UTC().Format(time.DateOnly) },
-		"version": func() string { return r.version },
-		"machine": func() string { return machineOf(r.env) },
-		"env":     func() *results.Env { return r.env },
-		"has":     func(step string) bool { return r.runs[step] != nil },
+		"usual":   r.usual,
+		"origin":  func(step string) origin { return r.origins[step] },
+		"other":   r.otherOrigin,
+		"day":     func(t time.Time) string { return t.UTC().Format(time.DateOnly) },
+		"machine": machineOf,
+		"has":     func(step string) bool { return slices.Contains(r.steps, step) },
+		"steps":   r.stepsOf,
 		"output":  r.output,
 		"rounds":  r.rounds,
 		"command": r.command,
 		"table":   rows.under,
 		"tables":  r.fullTables,
 
-		"modeRows":      r.modeRows,
-		"writeRows":     r.writeRows,
-		"readRows":      r.readRows,
-		"logRows":       r.logRows,
-		"topicHeadline": func() string { return cmp.Or(r.topics.Headline, "Many topics were not measured.") },
-		"topicRate":     r.topicRate,
-		"otherBuilds":   func() map[string][]string { return r.otherBuilds },
+		"modeRows":   r.modeRows,
+		"writeRows":  r.writeRows,
+		"readRows":   r.readRows,
+		"logRows":    r.logRows,
+		"manyTopics": r.manyTopics,
 
-		"headlineRows": r.headlineRows,
-
+		"headlineRows":  r.headlineRows,
+		"repeatRows":    r.repeatRows,
 		"contests":      r.contests,
+		"pieceContests": r.pieceContests,
 		"memory":        r.memory,
-		"neighbourRows": r.neighbourRows,
 
 		"failoverRows":   r.failoverRows,
 		"loadedFailover": r.loadedFailover,
 		"cutRows":        r.cutRows,
 		"cutLoad":        r.cutLoad,
 		"writeBack":      r.writeBack,
-		"claimRows":      r.claimRows,
 	}).ParseFS(templates, name)
 	if err != nil {
 		return err
@@ -100,17 +98,20 @@ func machineOf(env *results.Env) string {
 	return fmt.Sprintf("a %s with %s (%s) and one disk (%s)", kind, counted(env.Host.CPUs, "core"), env.Host.CPUModel, env.Disk.FSType)
 }
 
-func (r *Report) cores() string {
-	if r.env == nil {
-		return "the cores"
+// otherOrigin returns a line for each of some steps that is not of the usual build and machine.
+func (r *Report) otherOrigin(steps ...string) (text string) {
+	for _, step := range steps {
+		if o, ok := r.origins[step]; ok && o.differs(r.usual()) != "" {
+			text += fmt.Sprintf("\nThe step `%s` differs: %s.", step, o.differs(r.usual()))
+		}
 	}
-	return counted(r.env.Host.CPUs, "core")
+	return text
 }
 
-// rounds describes the rounds of the cells of a step that have a rate: "4 to 9 rounds of 2 s".
-func (r *Report) rounds(step, rate string) string {
+// rounds describes the rounds of the cells of a step: "4 to 9 rounds of 2 s".
+func (r *Report) rounds(step string) string {
 	var counts []int
-	for _, c := range r.all(step, levels{"rate": rate}) {
+	for _, c := range r.all(step, nil) {
 		counts = append(counts, c.Reps)
 	}
 	if len(counts) == 0 {
@@ -123,16 +124,9 @@ func (r *Report) rounds(step, rate string) string {
 	return text
 }
 
-func (r *Report) cutLoad(step string) string {
-	if r.cuts[step] == nil {
-		return none
-	}
-	return fmt.Sprintf("%g s", r.cuts[step].LoadS)
-}
-
 // command returns the command of a step for a shell, with a line for each --also.
 func (r *Report) command(step string) string {
-	words := slices.DeleteFunc(slices.Clone(r.commands[step]), func(word string) bool {
+	words := slices.DeleteFunc(slices.Clone(r.origins[step].command), func(word string) bool {
 		return word == "--resume" || strings.HasPrefix(word, "--out=")
 	})
 	for i, word := range words {
@@ -160,9 +154,8 @@ var usualLevels = strings.NewReplacer(", 0 consumers", "", ", no link delay", ""
 func (r *Report) fullTables(step string) (string, error) {
 	var b strings.Builder
 	var err error
-	_, measured := r.commands[step]
 	switch {
-	case !measured:
+	case !slices.Contains(r.steps, step):
 		return "Not measured.", nil
 	case r.runs[step] != nil:
 		err = r.runs[step].PublishTables(&b)
@@ -173,7 +166,7 @@ func (r *Report) fullTables(step string) (string, error) {
 	case step == topics:
 		b.WriteString(r.topics.Tables)
 	default:
-		err = r.outages.Headlined().Markdown(&b)
+		err = r.outages[step].Headlined().Markdown(&b)
 	}
 	return usualLevels.Replace(strings.TrimSpace(b.String())), err
 }

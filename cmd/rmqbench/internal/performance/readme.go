@@ -8,7 +8,6 @@ import (
 
 	"rmq/bench"
 	"rmq/internal/verdict"
-	"rmq/results/report"
 )
 
 // ReadmeSections are the generated sections of the README. Each has a template of its name.
@@ -22,24 +21,26 @@ func (r *Report) Section(name string) func(io.Writer) error {
 // headline is a row of the README's table. Its flags both select the cells and repeat them.
 type headline struct {
 	label  string
-	step   string
+	driver string // of rmq
 	figure string // a prefix of report.Contest.Figure
 	flags  string
 }
 
 // headlines are fixed, so that the outcome of a run does not choose them.
 var headlines = []headline{
-	{"Apache's Java client, 64 threads", java, "throughput", "--rate=max"},
-	{"the same, p99 to a push consumer", java, "p99 to", "--rate=2000 --consumers=1"},
-	{"pipelined sends", brokers, "throughput", "--load=streaming --rate=max"},
-	{"the same, three nodes with fsync", durable, "throughput", "--load=streaming --rate=max --flush=sync --repl=raft"},
-	{"large batches of 100 B messages", batching, "throughput", "--producers=4 --window=4096 --size=100B --rate=max"},
-	{"p99 at 1,000 msg/s", brokers, "p99 at", "--load=waiting --rate=1000"},
-	{"p99 of a producer beside a bulk job", brokers, "p99 of", "--load=neighbour"},
+	{"Apache's Java client, 64 threads", oursJava, "throughput", "--rate=max"},
+	{"the same, p99 to a push consumer", oursJava, "p99 to", "--rate=2000 --consumers=1"},
+	{"Apache's gRPC client, 64 threads", oursGRPC, "throughput", "--rate=max"},
+	{"pipelined sends", ours, "throughput", "--load=streaming --rate=max"},
+	{"the same, three nodes with fsync", ours, "throughput", "--load=streaming --rate=max --flush=sync --repl=raft"},
+	{"large batches of 100 B messages", ours, "throughput", "--producers=4 --window=4096 --size=100B --rate=max"},
+	{"p50 at 1,000 msg/s", ours, "p50 at 1 k", "--load=waiting --rate=1000"},
+	{"p99 at 1,000 msg/s", ours, "p99 at 1 k", "--load=waiting --rate=1000"},
+	{"p99 of a producer beside a bulk job", ours, "p99 of", "--load=neighbour"},
 }
 
 func (h headline) levels() levels {
-	l := plain.with("consumers", "0")
+	l := plain.with("consumers", "0").with("topics", "1")
 	for flag := range strings.FieldsSeq(h.flags) {
 		name, level, _ := strings.Cut(strings.TrimPrefix(flag, "--"), "=")
 		l[name] = level
@@ -47,45 +48,52 @@ func (h headline) levels() levels {
 	return l
 }
 
+// contestOf returns the deciding contest of a headline.
+func (r *Report) contestOf(h headline) (contest, bool) {
+	load := h.levels()
+	delete(load, "rate") // the contests of one load at several rates name the same cell
+	all := r.deciding(h.driver)
+	i := slices.IndexFunc(all, func(c contest) bool { return strings.HasPrefix(c.Figure, h.figure) && load.match(c.Cell) })
+	if i < 0 {
+		return contest{}, false
+	}
+	return all[i], true
+}
+
 func (r *Report) headlineRows() (t rows) {
 	for _, h := range headlines {
-		if h.step == durable && r.runs[durable] == nil {
-			h.step = brokers // an older archive
-		}
-		var all []report.Contest
-		if run := r.runs[h.step]; run != nil {
-			all = run.Contests()
-		}
-		load := h.levels()
-		delete(load, "rate") // the contests of one load at several rates name the same cell
-		i := slices.IndexFunc(all, func(c report.Contest) bool {
-			return strings.HasPrefix(c.Figure, h.figure) && load.match(c.Cell)
-		})
-		if i < 0 {
-			t.add(h.label, none, none, notMeasured, none)
+		c, ok := r.contestOf(h)
+		if !ok {
+			t.add(h.label, none, none, none, notMeasured)
 			continue
 		}
-		c := all[i]
 		if 0 < c.Rounds && c.Rounds < verdict.FirstLook {
 			c.Verdict = "too few rounds"
 		}
 		if c.Caveat != "" {
 			c.Verdict += ", with a caveat"
 		}
-		t.add(h.label, c.Ours, c.Rival, c.Verdict, "`"+r.repeat(h)+"`")
+		t.add(h.label, c.Ours, c.Rival, c.Ratio, c.Verdict)
 	}
 	return t
 }
 
-// repeat returns the command that measures one headline again.
-func (r *Report) repeat(h headline) string {
-	var drivers []string
-	for _, c := range r.all(h.step, h.levels()) {
-		drivers = append(drivers, c.Cell.Driver)
+// repeatRows has the command that measures each headline again, against its deciding rival.
+func (r *Report) repeatRows() (t rows) {
+	for _, h := range headlines {
+		c, ok := r.contestOf(h)
+		if !ok {
+			continue
+		}
+		var drivers []string
+		for _, side := range r.all(c.step, h.levels()) {
+			drivers = append(drivers, side.Cell.Driver)
+		}
+		command := "bin/rmqbench --driver=" + strings.Join(drivers, ",") + " " + h.flags + " --max-rounds=30"
+		if seconds := r.runs[c.step].Run().Manifest.DurS; seconds > bench.LongestInTurns.Seconds() {
+			command += fmt.Sprintf(" --duration=%gs --segment=64MiB", seconds)
+		}
+		t.add(h.label, "`"+command+"`")
 	}
-	command := "bin/rmqbench --driver=" + strings.Join(drivers, ",") + " " + h.flags
-	if seconds := r.runs[h.step].Run().Manifest.DurS; seconds > bench.LongestInTurns.Seconds() {
-		command += fmt.Sprintf(" --duration=%gs --segment=64MiB", seconds)
-	}
-	return command
+	return t
 }

@@ -9,9 +9,8 @@
 //	pages           fill the templates; the conditions and the full tables
 //	readme          the README's sections, and its fixed list of comparisons
 //	storage         modes, ways to write and read, other logs
-//	brokers         verdicts against rivals, memory, the low-rate producer
+//	brokers         verdicts against rivals, from the pieces; memory
 //	faults          failover and power cuts
-//	claims          verdicts on the claims of RocketMQ's guides
 package performance
 
 import (
@@ -21,6 +20,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"rmq/cmd/rmqbench/internal/outage"
@@ -34,52 +34,75 @@ const (
 	mainCommand = "main"
 	durability  = "durability"
 
-	modesWaiting   = "modes-waiting"
 	modesLink      = "modes-link"
 	modesStreaming = "modes-streaming"
 
-	java     = "java"
-	brokers  = "brokers" // in older archives it also has the cells of durable and of the modes
-	durable  = "brokers-durable"
-	batching = "batching"
-	steady   = "steady"
-	engine   = "engine"
-	reads    = "reads"
-	topics   = "topics"
+	steady     = "steady"
+	engine     = "engine"
+	reads      = "reads"
+	manyTopics = "many-topics"
+	topics     = "topics"
 
+	failoverRaft  = "failover-raft"
+	failoverSlave = "failover-slave"
+
+	// A piece is rmq against one rival in one durability class: vs-kafka.cached.
+	piecePrefix = "vs-"
+
+	// The trials of each system are a step of their own: powercut-sync.kafka. Archives up to 0.6 have one for all systems.
 	failoverSystems = "failover-systems"
-	failoverRaft    = "failover-raft"
-	failoverSlave   = "failover-slave"
-
-	cutAsync = "powercut-async"
-	cutSync  = "powercut-sync"
-	cutGroup = "powercut-group"
+	cutAsync        = "powercut-async"
+	cutSync         = "powercut-sync"
+	cutGroup        = "powercut-group"
 )
 
 var (
-	runSteps = []string{
-		brokers, durable, java, batching, steady, engine, reads,
-		mainCommand, durability, modesWaiting, modesLink, modesStreaming,
-	}
+	// Archives up to 0.6 have these runs, with several rivals each, in place of pieces.
+	olderPieces   = []string{"java", "brokers", "brokers-durable", "batching"}
+	ownRuns       = []string{mainCommand, durability, "modes-waiting", modesLink, modesStreaming, manyTopics, steady, engine, reads}
 	failoverSteps = []string{failoverRaft, failoverSlave}
 	cutSteps      = []string{cutAsync, cutSync, cutGroup}
-	allSteps      = slices.Concat(runSteps, failoverSteps, cutSteps, []string{topics, failoverSystems})
 )
+
+func isPiece(step string) bool {
+	return strings.HasPrefix(step, piecePrefix) || slices.Contains(olderPieces, step)
+}
+
+// kindOf returns the name of a step without its system.
+func kindOf(step string) string {
+	kind, _, _ := strings.Cut(step, ".")
+	return kind
+}
+
+// stepsIn returns the steps in dir, by name.
+func stepsIn(dir string) (steps []string, err error) {
+	entries, err := os.ReadDir(dir)
+	kinds := slices.Concat(ownRuns, failoverSteps, cutSteps, []string{topics, failoverSystems})
+	for _, e := range entries {
+		if name := e.Name(); e.IsDir() && (isPiece(name) || slices.Contains(kinds, kindOf(name))) {
+			steps = append(steps, name)
+		}
+	}
+	return steps, err
+}
 
 // Report holds the steps that were measured. The pages mark the others as not measured.
 type Report struct {
+	steps     []string
+	origins   map[string]origin
 	runs      map[string]*report.Renderer
 	failovers map[string]*results.Failover
 	cuts      map[string]*results.PowerCuts
-	outages   outage.Run
+	outages   map[string]*outage.Run
 	topics    sweep.TopicResults
+}
 
-	commands map[string][]string // by step
-	version  string              // of all steps
-	started  time.Time           // of the first
-	env      *results.Env        // nil if no step has recorded it
-
-	otherBuilds map[string][]string // points of rivals in the step topics, by the version that measured them
+// origin is the build, time and machine of a step. Each can be repeated alone, so they may differ.
+type origin struct {
+	Version string
+	Started time.Time
+	Env     *results.Env // nil if the step has not recorded it
+	command []string
 }
 
 // IsReport reports whether dir has steps of make report, and is not itself a run.
@@ -88,47 +111,47 @@ func IsReport(dir string) bool {
 		_, err := os.Stat(filepath.Join(dir, name))
 		return err == nil
 	}
-	ownFiles := []string{results.ManifestFile, results.FailoverFile, results.PowerCutFile}
-	return slices.ContainsFunc(allSteps, has) && !slices.ContainsFunc(ownFiles, has)
+	steps, _ := stepsIn(dir) // whoever opens it as a run reports the error
+	return len(steps) > 0 && !slices.ContainsFunc([]string{results.ManifestFile, results.FailoverFile, results.PowerCutFile}, has)
 }
 
-// Open reads all steps in dir. It rejects an incomplete or unreadable step, and steps of different builds.
+// Open reads all steps in dir. It rejects an incomplete or unreadable step.
 func Open(dir string) (*Report, error) {
+	steps, err := stepsIn(dir)
+	if err != nil {
+		return nil, err
+	}
 	r := &Report{
+		steps:     steps,
+		origins:   map[string]origin{},
 		runs:      map[string]*report.Renderer{},
 		failovers: map[string]*results.Failover{},
 		cuts:      map[string]*results.PowerCuts{},
-		commands:  map[string][]string{},
-
-		otherBuilds: map[string][]string{},
+		outages:   map[string]*outage.Run{},
 	}
-	for _, step := range allSteps {
-		path := filepath.Join(dir, step)
-		if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
-		if err := r.read(step, path); err != nil {
+	for _, step := range steps {
+		if err := r.read(step, filepath.Join(dir, step)); err != nil {
 			return nil, fmt.Errorf("step %s: %w", step, err)
 		}
 	}
-	if r.version == "" {
+	if len(r.origins) == 0 {
 		return nil, errors.New("no step has results: run make report")
 	}
 	return r, nil
 }
 
 func (r *Report) read(step, dir string) error {
-	switch {
-	case slices.Contains(runSteps, step):
-		return r.readRun(step, dir)
-	case slices.Contains(failoverSteps, step):
+	switch kind := kindOf(step); {
+	case slices.Contains(failoverSteps, kind):
 		return r.readFailover(step, dir)
-	case slices.Contains(cutSteps, step):
+	case slices.Contains(cutSteps, kind):
 		return r.readCuts(step, dir)
-	case step == topics:
+	case kind == failoverSystems:
+		return r.readOutages(step, dir)
+	case kind == topics:
 		return r.readTopics(dir)
 	}
-	return r.readOutages(dir)
+	return r.readRun(step, dir)
 }
 
 func (r *Report) readRun(step, dir string) error {
@@ -140,7 +163,13 @@ func (r *Report) readRun(step, dir string) error {
 		return incomplete(m.Reason)
 	}
 	r.runs[step] = run
-	return r.noteRun(step, run.Run())
+	r.origins[step] = originOf(run.Run())
+	return nil
+}
+
+func originOf(run *results.Run) origin {
+	m := run.Manifest
+	return origin{Version: m.Version, Started: m.Started, Env: run.Env, command: m.Command}
 }
 
 func (r *Report) readFailover(step, dir string) error {
@@ -152,7 +181,8 @@ func (r *Report) readFailover(step, dir string) error {
 		return incomplete(f.Reason)
 	}
 	r.failovers[step] = f
-	return r.note(step, f.Version, f.Started, f.Command)
+	r.origins[step] = origin{Version: f.Version, Started: f.Started, command: f.Command}
+	return nil
 }
 
 func (r *Report) readCuts(step, dir string) error {
@@ -161,76 +191,80 @@ func (r *Report) readCuts(step, dir string) error {
 		return err
 	}
 	r.cuts[step] = cuts
-	return r.note(step, cuts.Version, cuts.Started, cuts.Command)
+	r.origins[step] = origin{Version: cuts.Version, Started: cuts.Started, command: cuts.Command}
+	return nil
 }
 
-func (r *Report) readOutages(dir string) error {
+func (r *Report) readOutages(step, dir string) error {
 	run, err := outage.Read(dir)
 	if err != nil {
 		return err
 	}
-	r.outages = *run
-	return r.note(failoverSystems, run.Version, run.Started, run.Command)
+	r.outages[step] = run
+	r.origins[step] = origin{Version: run.Version, Started: run.Started, command: run.Command}
+	return nil
 }
 
-// readTopics accepts incomplete points: that a system has stopped is a result.
+// readTopics accepts incomplete points: that a system has stopped is a result. The points of rmq share a line, and so a build.
 func (r *Report) readTopics(dir string) error {
 	points, err := fs.Glob(os.DirFS(dir), "*/"+results.ManifestFile)
 	if err != nil {
 		return err
 	}
 	for _, manifest := range points {
-		run, err := report.Open(filepath.Join(dir, filepath.Dir(manifest)))
+		name := filepath.Dir(manifest)
+		run, err := report.Open(filepath.Join(dir, name))
 		if err != nil {
 			return err
 		}
-		if err := r.notePoint(filepath.Dir(manifest), run.Run()); err != nil {
-			return err
+		if sweep.OfRival(name) {
+			continue
 		}
+		its := originOf(run.Run())
+		if known, ok := r.origins[topics]; ok && known.Version != its.Version {
+			return fmt.Errorf("%s is of build %s, and other points are of %s: measure all with one build", name, its.Version, known.Version)
+		}
+		its.command = nil // that of one point
+		r.origins[topics] = its
 	}
 	r.topics = sweep.ReadTopics(dir)
 	return nil
 }
 
-// notePoint accepts a rival's point from another build, which the page then names. Each point is a run of its own,
-// so a fault in a rival's driver can be corrected without measuring everything again.
-func (r *Report) notePoint(name string, run *results.Run) error {
-	version := run.Manifest.Version
-	if r.version == "" || version == r.version || !sweep.OfRival(name) {
-		return r.noteRun(topics, run)
-	}
-	r.otherBuilds[version] = append(r.otherBuilds[version], name)
-	return r.noteMachine(run)
+// stepsOf returns the steps of a kind, or with piecePrefix all pieces.
+func (r *Report) stepsOf(kind string) []string {
+	return slices.DeleteFunc(slices.Clone(r.steps), func(step string) bool {
+		return kindOf(step) != kind && (kind != piecePrefix || !isPiece(step))
+	})
 }
 
-func (r *Report) noteRun(step string, run *results.Run) error {
-	if err := r.noteMachine(run); err != nil {
-		return err
+// usual returns the origin that the pages name at their top: that of the first run with the build and machine of most runs.
+func (r *Report) usual() (best origin) {
+	most := 0
+	for _, step := range r.steps {
+		o, alike := r.origins[step], 0
+		for other := range r.runs {
+			if r.origins[other].differs(o) == "" {
+				alike++
+			}
+		}
+		if o.Version != "" && (best.Version == "" || r.runs[step] != nil && (alike > most || best.Env == nil)) {
+			best, most = o, alike
+		}
 	}
-	return r.note(step, run.Manifest.Version, run.Manifest.Started, run.Manifest.Command)
+	return best
 }
 
-func (r *Report) noteMachine(run *results.Run) error {
-	if r.env == nil {
-		r.env = run.Env
+// differs names the build and machine of o as far as they are not those of usual.
+func (o origin) differs(usual origin) string {
+	var said []string
+	if o.Version != usual.Version {
+		said = append(said, "build "+o.Version)
 	}
-	if run.Env != nil && machineOf(run.Env) != machineOf(r.env) {
-		return fmt.Errorf("it ran on %s, and other steps on %s: measure all on one machine", machineOf(run.Env), machineOf(r.env))
+	if o.Env != nil && usual.Env != nil && machineOf(o.Env) != machineOf(usual.Env) {
+		said = append(said, "on "+machineOf(o.Env))
 	}
-	return nil
-}
-
-// note records the origin of a step.
-func (r *Report) note(step, version string, started time.Time, command []string) error {
-	if r.version != "" && version != r.version {
-		return fmt.Errorf("it is of build %s, and other steps are of %s: measure all with one build", version, r.version)
-	}
-	r.version = version
-	r.commands[step] = command
-	if r.started.IsZero() || started.Before(r.started) {
-		r.started = started
-	}
-	return nil
+	return strings.Join(said, " ")
 }
 
 func incomplete(reason string) error {

@@ -10,22 +10,18 @@ import (
 	"rmq/results"
 )
 
-var replications = []string{modes.None, modes.Async, modes.Sync, modes.Raft}
+var replications = []string{modes.None, modes.Async, modes.Sync, modes.SyncFailover, modes.Raft}
 
 func (r *Report) mode(load levels, flush, repl string) cell {
 	l := load.with("driver", ours).with("flush", flush).with("repl", repl)
-	return r.firstOf(l, modesWaiting, modesLink, modesStreaming, brokers)
+	return r.firstOf(l, modesLink, modesStreaming, "brokers")
 }
 
 func (r *Report) modeRows() (t rows) {
 	for _, flush := range factor.Flushes {
 		for _, repl := range replications {
 			batches := r.mode(streaming, flush, repl)
-			singles := r.mode(waiting, flush, repl)
-			t.add(flush, repl,
-				batches.throughput(), batches.time(batches.P99.Median),
-				singles.throughput(), singles.time(singles.P99.Median),
-				r.mode(distant, flush, repl).throughput())
+			t.add(flush, repl, batches.throughput(), batches.time(batches.P99.Median), r.mode(distant, flush, repl).throughput())
 		}
 	}
 	return t
@@ -58,25 +54,30 @@ func (r *Report) readRows() (t rows) {
 	return t
 }
 
+// logRows has each other log beside the engine of the same run.
 func (r *Report) logRows() (t rows) {
-	defaults := levels{"write": factor.Named("write").Default, "flush": "async"}
-	for _, c := range r.all(engine, defaults) {
-		builds := "queues, key index"
-		if target := c.first().Target; target != nil {
-			builds = target.Builds
+	defaults := levels{"write": factor.Named("write").Default}
+	for _, step := range append(r.stepsOf(piecePrefix), engine) {
+		for _, c := range r.all(step, nil) {
+			if !factor.IsLog(c.Cell.Driver) {
+				continue
+			}
+			own := r.one(step, defaults.with("driver", factor.Embedded).with("flush", c.Cell.Flush))
+			builds := cmp.Or(c.first().Target, &results.Target{}).Builds
+			t.add(c.system(), builds, c.Cell.Flush, c.lostInKill(), c.rankedThroughput(), own.throughput(), verdictText(own.against(c)))
 		}
-		lost := none
-		if kill := c.first().AfterKill; kill != nil {
-			lost = fmt.Sprint(kill.Lost + kill.Unread)
-		}
-		t.add(slices.Concat([]string{c.system(), builds, lost}, r.byFlush(defaults.with("driver", c.Cell.Driver)))...)
 	}
 	return t
 }
 
-func (r *Report) topicRate(row string, topics int) string {
-	if perS := r.topics.PerS[row][topics]; perS > 0 {
-		return results.FormatRate(perS)
+func (c cell) lostInKill() string {
+	if kill := c.first().AfterKill; kill != nil {
+		return fmt.Sprint(kill.Lost + kill.Unread)
 	}
 	return none
+}
+
+// manyTopics returns the throughput with 10,000 topics against that with one.
+func (r *Report) manyTopics() string {
+	return verdictText(r.one(manyTopics, levels{"topics": "10000"}).against(r.one(manyTopics, levels{"topics": "1"})))
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -71,4 +72,57 @@ func TestLoadWaitsForConsumers(t *testing.T) {
 		}
 		require.NoError(t, errors.Join(session.Close(), d.Close()))
 	}
+}
+
+// unanswering is a system that never responds to a send. Its consumers get the bodies of a channel.
+type unanswering struct {
+	*system
+	*client
+	bodies chan []byte
+}
+
+func (s *unanswering) Connect(context.Context, string, string, results.Cell) (peer.Client, error) {
+	return s, nil
+}
+
+func (s *unanswering) Producer(context.Context) (peer.Producer, error) { return s, nil }
+
+func (*unanswering) Send(*peer.Message) {}
+
+func (s *unanswering) Follow(ctx context.Context, _, _, _ string, _ map[string][]int32, take func([]byte)) error {
+	for {
+		select {
+		case body := <-s.bodies:
+			take(body)
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// Proves that consumers have not caught up while they lack the message of a send in flight. Otherwise such a message
+// would count in place of an acknowledged one, which the audit would then miss.
+func TestConsumersAwaitSendsInFlight(t *testing.T) {
+	s := &unanswering{system: &system{}, client: &client{}, bodies: make(chan []byte)}
+	d := peer.New(s, t.TempDir())
+	session, err := d.Open(t.Context(), bench.Config{
+		Cell:          results.Cell{Repl: "none", Queues: 1, Producers: 1, Consumers: 1},
+		Dir:           t.TempDir(),
+		Topics:        []string{"T"},
+		GroupConsumer: func(int) func([]byte) { return func([]byte) {} },
+	})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, errors.Join(session.Close(), d.Close())) })
+	ops := []*bench.Op{{Slot: 0}, {Slot: 1}}
+	sender, err := session.Sender(ops)
+	require.NoError(t, err)
+	sender.Send(ops)
+
+	s.bodies <- nil
+	brief, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	defer cancel()
+	require.ErrorIs(t, session.Sync(brief), context.DeadlineExceeded)
+
+	s.bodies <- nil
+	require.NoError(t, session.Sync(t.Context()))
 }

@@ -31,8 +31,8 @@ type session struct {
 	addr   string
 	lanes  int // connections of a worker
 	group  *run.Group
-	acked  atomic.Int64 // messages
-	bytes  atomic.Int64 // of their bodies
+	sent   atomic.Int64 // messages, without those that failed
+	bytes  atomic.Int64 // of the acknowledged bodies
 
 	senders   []*sender
 	consumers *consumers // nil without any
@@ -118,8 +118,9 @@ func (s *session) newSender(ops []*bench.Op) *sender {
 		m := NewMessage(s.group, nil)
 		m.Answered = func(err error) {
 			if err == nil {
-				s.acked.Add(1)
 				s.bytes.Add(int64(len(m.Body)))
+			} else {
+				s.sent.Add(-1)
 			}
 			op.Err = err
 			op.Complete()
@@ -141,6 +142,7 @@ func (n *sender) Encode(op *bench.Op, m *message.Message) (int, error) {
 }
 
 func (n *sender) Send(ops []*bench.Op) {
+	n.s.sent.Add(int64(len(ops)))
 	for _, op := range ops {
 		lane := n.next
 		if n.s.cell.BySlot {
@@ -195,7 +197,8 @@ func (s *session) describe() results.Target {
 
 // Sync implements [bench.Session]: it waits for the consumers, and then syncs the file system of the servers.
 func (s *session) Sync(ctx context.Context) error {
-	if err := s.consumers.caughtUp(ctx, s.acked.Load()); err != nil {
+	// Sends that are still in flight count too: their messages may reach a consumer before acknowledged ones do.
+	if err := s.consumers.caughtUp(ctx, s.sent.Load()); err != nil {
 		return err
 	}
 	if s.server == nil {

@@ -24,9 +24,10 @@ const (
 )
 
 var (
-	svgRoot   = regexp.MustCompile(`(?s)<svg viewBox="0 0 ([\d.]+) ([\d.]+)" (class="[^"]*" role="img" aria-label="([^"]*)")[^>]*>(.*)</svg>`)
-	saved     = regexp.MustCompile(`(?s)<figure data-file="([^"]*)" data-title="([^"]*)">(.*?)</figure>`)
-	notInName = regexp.MustCompile(`[^a-z0-9]+`)
+	svgRoot      = regexp.MustCompile(`(?s)<svg viewBox="0 0 ([\d.]+) ([\d.]+)" (class="[^"]*" role="img" aria-label="([^"]*)")[^>]*>(.*)</svg>`)
+	saved        = regexp.MustCompile(`(?s)<figure data-file="([^"]*)" data-title="([^"]*)">(.*?)</figure>`)
+	notInName    = regexp.MustCompile(`[^a-z0-9]+`)
+	usesVariable = regexp.MustCompile(`([a-z-]+): var\((--[a-z0-9-]+)\);`)
 )
 
 // Images returns the charts of a page that [ForHTML] has written, in their order.
@@ -52,21 +53,34 @@ func Standalone(picture template.HTML, heading string) string {
 		body += string(HTMLOf(`<text class="value" y="-%d">%s</text>`, imageHeading/2, heading))
 	}
 	const frame = `<svg xmlns="http://www.w3.org/2000/svg" width="%.6g" height="%.6g" viewBox="-%d -%g %.6[1]g %.6g" %[5]s>` +
-		`<style>%s.chart { background: var(--card); } .cursor { display: none; }</style>%s</svg>` + "\n"
+		`<style>%s</style><rect class="paper" x="-%[3]d" y="-%[4]g" width="%.6[1]g" height="%.6[2]g"/>%[7]s</svg>` + "\n"
 	return fmt.Sprintf(frame, w+2*imageMargin, h+top+imageMargin, imageMargin, top, attrs, chartStyle(), body)
 }
+
+// imageRules are those that a chart needs only as a file. Only browsers paint the property background.
+const imageRules = ".chart { background: var(--card); } .paper { fill: var(--card); } .cursor { display: none; }"
 
 // chartStyle returns the part of the page's style that charts need: the colours, and the rules for .chart.
 func chartStyle() string {
 	colours, rest, _ := strings.Cut(Style, "* {")
 	var b strings.Builder
-	b.WriteString(colours)
 	for line := range strings.Lines(rest) {
 		if strings.HasPrefix(line, ".chart") {
 			b.WriteString(line)
 		}
 	}
-	return b.String()
+	return colours + withFallbacks(b.String()+imageRules, colours)
+}
+
+// withFallbacks gives each variable in rules its light colour, for renderers without variables and media queries. librsvg
+// skips a declaration with var(), or takes its second argument in later versions.
+func withFallbacks(rules, colours string) string {
+	return usesVariable.ReplaceAllStringFunc(rules, func(declaration string) string {
+		m := usesVariable.FindStringSubmatch(declaration)
+		_, rest, _ := strings.Cut(colours, m[2]+": ") // the light ones come first
+		light, _, _ := strings.Cut(rest, ";")
+		return fmt.Sprintf("%[1]s: %[3]s; %[1]s: var(%[2]s, %[3]s);", m[1], m[2], light)
+	})
 }
 
 // chart writes a figure. One with an SVG gets the name and the heading of its file, and a link that saves it.

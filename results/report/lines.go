@@ -40,7 +40,7 @@ func RateLines(w io.Writer, factor string, lines []Line) error {
 		}
 		p.lines = append(p.lines, line)
 	}
-	s := newChart(imageWidth, "Throughput over "+factor)
+	s := newImage(imageWidth, "Throughput over "+factor)
 	p.draw(s)
 	return s.writeImage(w)
 }

@@ -34,6 +34,14 @@ func newChart(w float64, title string) *svg {
 	return newSVG(w, 0, "chart", title, "")
 }
 
+// newImage opens a chart that becomes a file of its own, and so shows its title.
+func newImage(w float64, title string) *svg {
+	s := newChart(w, title)
+	s.paragraph("headline", title)
+	s.h += 4
+	return s
+}
+
 // paragraph appends text in as many lines as it needs.
 func (s *svg) paragraph(class, text string) {
 	const letterW, lineH = 6.0, 16.0

@@ -31,7 +31,10 @@ const phaseFault = "fault"
 type Victim struct {
 	// Aim returns the processes that the fault hits: all for a power cut, otherwise those of the leader.
 	Aim func(ctx context.Context) ([]Process, error)
+	// Lose ends them as the loss of their machine would, without a reset or a further byte. nil: it cannot.
+	Lose func() error
 	// Recover acts as an operator does once they have ended: it starts them again, promotes a slave, or does nothing.
+	// It must not use the store of a lost machine.
 	Recover func(ctx context.Context) error
 	// Probe sends one message through the system's own client, and calls done with the outcome. Calls come one at a time.
 	// nil: Recover returns with the first acknowledgement.
@@ -88,8 +91,9 @@ func (p *partRun) arm(ctx context.Context) (err error) {
 	if kind == "" {
 		return nil
 	}
+	unsupported := &UnsupportedError{fmt.Sprintf("--driver=%s has no --fault=%s: use none", p.driver.Name(), kind)}
 	if p.can.Fault == nil || kind == results.FaultPowerCut && p.power == nil {
-		return &UnsupportedError{fmt.Sprintf("--driver=%s has no --fault=%s: use none", p.driver.Name(), kind)}
+		return unsupported
 	}
 
 	// After whole seconds the fault would always come just after a periodic flush. It comes well before the planned end,
@@ -116,6 +120,9 @@ func (p *partRun) arm(ctx context.Context) (err error) {
 	}
 	if f.Victim, err = p.can.Fault(ctx); err != nil {
 		return err
+	}
+	if kind == results.FaultMachine && f.Lose == nil {
+		return unsupported
 	}
 	if f.Probe != nil {
 		// The client of an application has its routes before the fault.
@@ -163,6 +170,18 @@ func (f *faultRun) underLoad(ctx context.Context, session Session, stopSampling 
 	f.snapshot(session)
 	defer f.phase(phaseFault)("")
 	f.struck = f.clock.now()
+	err = f.strike(processes)
+	f.win.t1.Store(end)
+	f.win.signal()
+	load.Cancel()
+	return errors.Join(err, f.outage(ctx, processes))
+}
+
+// strike begins the fault.
+func (f *faultRun) strike(processes []Process) (err error) {
+	if f.result.Kind == results.FaultMachine {
+		return f.Lose()
+	}
 	for _, p := range processes {
 		if f.result.Kind == results.FaultFreeze {
 			err = errors.Join(err, p.Freeze())
@@ -170,10 +189,7 @@ func (f *faultRun) underLoad(ctx context.Context, session Session, stopSampling 
 			err = errors.Join(err, p.Signal(syscall.SIGKILL))
 		}
 	}
-	f.win.t1.Store(end)
-	f.win.signal()
-	load.Cancel()
-	return errors.Join(err, f.outage(ctx, processes))
+	return err
 }
 
 // awaitMoment returns when it is time to strike.
@@ -229,8 +245,22 @@ func (f *faultRun) outage(ctx context.Context, processes []Process) (err error) 
 		}
 		from = f.clock.now()
 	}
-	f.comeBack(ctx, from, f.Recover)
+	if f.result.Kind == results.FaultMachine && f.wl.Cell.NeedsOperator() {
+		f.salvage(ctx)
+	} else {
+		f.comeBack(ctx, from, f.Recover)
+	}
 	return context.Cause(ctx)
+}
+
+// salvage makes the remaining messages readable. It times no outage, which lasts until somebody brings a new machine or
+// promotes a slave.
+func (f *faultRun) salvage(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, f.timeout)
+	defer cancel()
+	if err := f.Recover(ctx); err != nil {
+		f.result.Why = "no other node took over: " + oneLine(err)
+	}
 }
 
 // comeBack records the time since from to the next acknowledgement, or why none came. operator runs meanwhile.

@@ -32,6 +32,8 @@ type mortal struct {
 	hole     bool          // its first queue offset cannot be read
 	acksLate bool          // after a freeze it acknowledges the messages in flight, and stores none
 
+	unrecovered error // of the operator
+
 	mu       sync.Mutex
 	struck   time.Time
 	inFlight map[*Op][]byte
@@ -88,7 +90,8 @@ func (m *mortal) Signal(s syscall.Signal) error {
 func (m *mortal) Abilities() SessionAbilities {
 	v := Victim{
 		Aim:     func(context.Context) ([]Process, error) { return []Process{m}, nil },
-		Recover: func(context.Context) error { return nil },
+		Lose:    func() error { return m.Signal(syscall.SIGKILL) },
+		Recover: func(context.Context) error { return m.unrecovered },
 		Probe:   m.probe,
 		Read:    m.read,
 	}
@@ -188,11 +191,33 @@ func TestLossAgainstClass(t *testing.T) {
 		{"kill", "sync", "async", true},
 		{"kill", "async", "sync", false},
 		{"freeze", "async", "async", false},
+		{"machine", "sync", "none", true},
+		{"machine", "sync", "async", true},
+		{"machine", "async", "sync", false},
+		{"machine", "async", "sync-failover", false},
+		{"machine", "async", "raft", false},
+		{"machine", "sync", "raft", false},
 	} {
 		r.Judge(results.Cell{Flush: c.flush, Repl: c.repl, Extra: map[string]string{results.FactorFault: c.kind}}, nil, nil)
 		require.Equal(t, c.allowed, r.KillFault() == "", "%v: %s", c, r.KillFault())
 		require.True(t, c.allowed || !r.Valid, c)
 	}
+}
+
+// Proves that a lost machine has an outage only where nodes fail over, and that its loss is audited with and without one.
+func TestLostMachine(t *testing.T) {
+	lose := func(m *mortal, repl string) *results.Fault {
+		return m.strike(t, results.FaultMachine, results.PartOpen, func(w *Workload) { w.Cell.Repl = repl }).Fault
+	}
+	for repl, outage := range map[string]*float64{"none": nil, "async": nil, "sync": nil, "raft": new(mortalOutage.Seconds())} {
+		f := lose(&mortal{loses: 200 * time.Millisecond}, repl)
+		require.Equal(t, outage, f.OutageS, repl)
+		require.InDelta(t, 200, f.Lost, 2, repl)
+		require.Empty(t, f.Why, repl)
+	}
+
+	f := lose(&mortal{unrecovered: errors.New("no promotion")}, "sync")
+	require.Equal(t, &results.Fault{Kind: "machine", Acked: f.Acked, Unread: f.Acked, Why: "no other node took over: no promotion"}, f)
 }
 
 // Proves that the acknowledgements of a leader that has thawed count, although the load has long ended.

@@ -12,8 +12,9 @@ import (
 )
 
 const (
-	lateAcks    = time.Second     // the wait for the messages that were in flight at a fault, once the system is back
-	readTimeout = 2 * time.Minute // for reads that fail, elections included
+	lateAcks    = time.Second            // the wait for the messages that were in flight at a fault, once the system is back
+	lastAcks    = 200 * time.Millisecond // from the loss of a machine, for the responses that had left it
+	readTimeout = 2 * time.Minute        // for reads that fail, elections included
 )
 
 // timeline has the time of one acknowledgement for each millisecond, in the order of a worker's messages.
@@ -58,13 +59,16 @@ func (f *faultRun) outcome(ctx context.Context, first snapshot) (*Outcome, error
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	limit := f.clock.now() + int64(lateAcks)
+	if f.result.Kind == results.FaultMachine {
+		limit = f.struck + int64(lastAcks)
+	}
 	for _, w := range f.everyWorker() {
 		w.awaitInFlight(ctx, timer, limit)
 	}
 	books := f.books()
 	f.result.Acked = books.Acked.Without(&ledger.Set{})
 	f.result.Unread = f.result.Acked
-	if f.result.OutageS != nil {
+	if f.result.Why == "" {
 		f.audit(ctx, books)
 	}
 	end("")

@@ -13,6 +13,7 @@ const (
 	FaultKill     = "kill"     // SIGKILL of the leader, which stays dead if another node can replace it
 	FaultFreeze   = "freeze"   // SIGSTOP of the leader for a fixed time
 	FaultPowerCut = "powercut" // all nodes lose power at once, and start again
+	FaultMachine  = "machine"  // the leader falls silent for good: its store and its unsent bytes are gone
 )
 
 // Fault returns the kind of the cell's fault, or "" if it has none.
@@ -27,12 +28,22 @@ func (c Cell) WithoutFault() Cell {
 
 // RulesOutLoss reports whether every message that was acknowledged in that class must survive the cell's fault.
 func (c Cell) RulesOutLoss(class Class) bool {
-	kill, _, powerAll := class.Survives()
-	if c.Fault() == FaultPowerCut {
+	kill, powerOne, powerAll := class.Survives()
+	switch c.Fault() {
+	case FaultPowerCut:
 		return powerAll == "yes"
+	case FaultMachine:
+		return powerOne == "yes" // without waiting for that node to return
 	}
 	replaced := c.Fault() == FaultKill || c.Mode().FailsOver()
 	return kill == "yes" && (!replaced || !c.Mode().Lags())
+}
+
+// NeedsOperator reports whether the cell's fault takes the leader away, and no other node replaces it by itself. A service
+// manager can restart a single node after a kill.
+func (c Cell) NeedsOperator() bool {
+	gone := c.Fault() == FaultMachine || c.Fault() == FaultKill && c.Mode().HasSlaves()
+	return gone && !c.Mode().FailsOver()
 }
 
 // Fault holds the effects of the fault at the end of a measured phase. Each round is one trial.
@@ -46,7 +57,8 @@ type Fault struct {
 	Unread     int64 `json:"unread,omitempty"`
 	Duplicated int64 `json:"duplicated"`
 	Corrupted  int64 `json:"corrupted,omitempty"` // delivered with another body
-	// OutageS is the time from the fault, or from the return of the power, to the next acknowledgement; nil if none came.
+	// OutageS is the time from the fault, or from the return of the power, to the next acknowledgement; nil if none came,
+	// or if a machine was lost and [Cell.NeedsOperator].
 	OutageS *float64 `json:"outage_s,omitempty"`
 	// Why is the reason why the system did not come back, or its messages could not be read; otherwise "".
 	Why string `json:"why,omitempty"`

@@ -88,7 +88,10 @@ func (c Cell) Metrics() []string {
 		return []string{MetricLost, MetricOutage} // its speed is that of a simulated drive
 	}
 	var ofFault []string
-	if c.Fault() != "" {
+	switch {
+	case c.Fault() == FaultMachine && c.NeedsOperator():
+		ofFault = []string{MetricLost}
+	case c.Fault() != "":
 		ofFault = []string{MetricOutage, MetricLost}
 	}
 	switch {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"rmq/bench"
+	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/drive"
 	"rmq/results"
 )
@@ -21,6 +22,8 @@ func (f *runFlags) addFaults(p *bench.Plan) error {
 		return usage("--disk=%s is out of range: use %s or more, or 0 to fit the load", f.text("disk"), results.FormatSize(leastDisk))
 	case faults && f.profileBroker:
 		return usage("--fault with --profile-broker: a broker that is struck returns no profile, measure them apart")
+	case slices.ContainsFunc(p.Cells, losesMachine) && cluster.MachineMissing() != "":
+		return usage("--fault=machine: %s", cluster.MachineMissing())
 	case !slices.ContainsFunc(p.Cells, cutsPower):
 		return nil
 	case f.draft.Keep:
@@ -37,6 +40,8 @@ func (f *runFlags) addFaults(p *bench.Plan) error {
 }
 
 func cutsPower(c results.Cell) bool { return c.Fault() == results.FaultPowerCut }
+
+func losesMachine(c results.Cell) bool { return c.Fault() == results.FaultMachine }
 
 // poweredDrive implements [bench.Power].
 type poweredDrive struct{ *drive.Drive }

@@ -227,8 +227,8 @@ var Table = []*Factor{
 		apply: applyObjective, BesideLoad: true,
 	},
 	{
-		Name: "fault", Group: Storage, Help: "`faults` that end the load, to measure loss and outage: none, kill, freeze, powercut",
-		Default: "none", Neutral: "none", parse: oneOf("none", "kill", "freeze", "powercut"), label: faultLabel,
+		Name: "fault", Group: Storage, Help: "`faults` that end the load, to measure loss and outage: none, kill, freeze, powercut, machine",
+		Default: "none", Neutral: "none", parse: oneOf("none", "kill", "freeze", "powercut", "machine"), label: faultLabel,
 		Needs: ownServers, Local: true, BesideLoad: true,
 	},
 	{
@@ -268,7 +268,9 @@ func applyPayload(c Levels, path string, given Given) {
 }
 
 func faultLabel(level string) string {
-	labels := map[string]string{"none": "no fault", "kill": "leader killed", "freeze": "leader frozen", "powercut": "power cut"}
+	labels := map[string]string{
+		"none": "no fault", "kill": "leader killed", "freeze": "leader frozen", "powercut": "power cut", "machine": "machine lost",
+	}
 	return cmp.Or(labels[level], level)
 }
 

@@ -39,7 +39,9 @@ func (r *Renderer) faultBlock() *page.Block {
 
 func faultColumns(row *page.Row, sum *faultSum) {
 	longest := "never"
-	if sum.allBack() {
+	if sum.untimed {
+		longest = orDash("")
+	} else if sum.allBack() {
 		longest = results.FormatUS(slices.Max(sum.outagesUS))
 	}
 	row.Right("trials", fmt.Sprint(sum.trials))
@@ -47,7 +49,7 @@ func faultColumns(row *page.Row, sum *faultSum) {
 	row.Right("longest", longest)
 	row.Right("acked", results.FormatCount(float64(sum.Acked)))
 	row.Right("lost", sum.lostText())
-	if sum.LostS > 0 {
+	if sum.LostS > 0 && !sum.lostAll() {
 		row.Right("loss window", results.FormatUS(sum.LostS*1e6))
 	}
 	if sum.Duplicated > 0 {

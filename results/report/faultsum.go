@@ -12,6 +12,7 @@ type faultSum struct {
 	trials        int
 	outagesUS     []float64 // of the trials after which the system came back
 	mayLose       bool      // the durability class allows a loss in this fault
+	untimed       bool      // the outage lasts until an operator acts
 	whys          []string
 }
 
@@ -20,6 +21,7 @@ func sumFaults(v *cellView) (sum faultSum) {
 	if v == nil {
 		return sum
 	}
+	sum.untimed = v.Cell.Fault() == results.FaultMachine && v.Cell.NeedsOperator()
 	for _, part := range v.Runs.Measurements {
 		if part.Fault != nil {
 			sum.add(part.Fault)
@@ -45,9 +47,18 @@ func (s *faultSum) add(t *results.Fault) {
 
 func (s *faultSum) allBack() bool { return len(s.outagesUS) == s.trials }
 
+// untilOperator replaces an outage that no benchmark can time.
+const untilOperator = "until an operator acts"
+
+// lostAll reports whether no acknowledged message is left.
+func (s *faultSum) lostAll() bool { return s.Lost > 0 && s.Lost == s.Acked }
+
 // lostText is "0" only if every acknowledged message was read back as it was sent.
 func (s *faultSum) lostText() string {
 	text := results.FormatCount(float64(s.Lost))
+	if s.lostAll() {
+		text = "all"
+	}
 	if s.Unread > 0 {
 		text += " + unknown"
 	}
@@ -60,6 +71,8 @@ func (s *faultSum) lostText() string {
 // outageText returns the median, unless that would hide a trial after which the system did not come back.
 func (s *faultSum) outageText() string {
 	switch {
+	case s.untimed:
+		return untilOperator
 	case len(s.outagesUS) == 0:
 		return "never"
 	case !s.allBack():

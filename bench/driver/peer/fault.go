@@ -37,6 +37,8 @@ func (d *Driver) canFault(c results.Cell) error {
 	case c.Fault() == "":
 	case strings.HasPrefix(c.Driver, factor.ExecPrefix):
 		return unsupported("--fault: %s starts its own server, which rmqbench cannot strike: use none", d.Name())
+	case c.Fault() == results.FaultMachine:
+		return unsupported("--fault=machine works only with brokers of rmq, not with %s: use kill or freeze", d.Name())
 	case c.Fault() == results.FaultKill && c.Mode().HasSlaves():
 		return unsupported("--fault=kill: rmqbench cannot promote a slave of %s: use --repl=none or group", d.Name())
 	case c.Consumers > 0 && !loads || bench.Lite(c):

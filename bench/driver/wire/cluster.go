@@ -37,7 +37,8 @@ type loaded struct {
 func SpecOf(c results.Cell, segmentBytes int64) Spec {
 	spec := Spec{
 		Flush: c.Flush, Write: c.Write, Repl: c.Repl, SegmentBytes: segmentBytes,
-		Network: wan.Shape{RoundTrip: c.Duration(results.FactorLinkDelay), BytesPerS: c.Bytes(results.FactorLinkRate)},
+		Network:  wan.Shape{RoundTrip: c.Duration(results.FactorLinkDelay), BytesPerS: c.Bytes(results.FactorLinkRate)},
+		Machines: c.Fault() == results.FaultMachine,
 		// The load must go straight to the leader, also after a change of leader. With several masters the
 		// connections stay where they are.
 		Conf: []string{"writeForwardingEnable=" + strconv.FormatBool(c.Masters() > 1 && c.Mode().FailsOver())},

@@ -7,6 +7,7 @@ import (
 
 	"rmq/bench"
 	product "rmq/client"
+	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/fault"
 	"rmq/remoting/protocol"
 	"rmq/results"
@@ -18,13 +19,14 @@ const probeTopic = "BenchProbe"
 // victim is a cluster of ours under a fault.
 type victim struct {
 	*session
-	struck []*Node
+	struck  []*Node
+	machine *cluster.Machine // nil unless the fault is its loss
 }
 
 // fault implements [bench.SessionAbilities].Fault. Whatever makes the load, package client sends the probes, so that the
 // outage matches an application's.
 func (s *session) fault(ctx context.Context) (bench.Victim, error) {
-	if s.cell.Cell.Fault() == results.FaultKill && s.cell.Cell.Mode().HasSlaves() {
+	if s.promotes() {
 		// Without it the pair would seem not to come back.
 		if _, err := s.driver.Program("mqadmin"); err != nil {
 			return bench.Victim{}, err
@@ -46,10 +48,15 @@ func (s *session) fault(ctx context.Context) (bench.Victim, error) {
 		}
 	}
 	v := &victim{session: s}
-	return bench.Victim{Aim: v.aim, Recover: v.recover, Probe: probe, Read: v.read}, err
+	return bench.Victim{Aim: v.aim, Lose: v.lose, Recover: v.recover, Probe: probe, Read: v.read}, err
 }
 
-func (v *victim) aim(ctx context.Context) (processes []bench.Process, _ error) {
+// promotes reports whether a slave is promoted after the fault.
+func (s *session) promotes() bool {
+	return s.cell.Cell.NeedsOperator() && s.cell.Cell.Mode().HasSlaves()
+}
+
+func (v *victim) aim(ctx context.Context) (processes []bench.Process, err error) {
 	own := v.cluster.own
 	v.lead.end()
 	v.struck = slices.Concat(own.Nodes, own.NameServers)
@@ -63,8 +70,13 @@ func (v *victim) aim(ctx context.Context) (processes []bench.Process, _ error) {
 	for _, n := range v.struck {
 		processes = append(processes, n.Process)
 	}
-	return processes, nil
+	if v.cell.Cell.Fault() == results.FaultMachine {
+		v.machine, err = own.MachineOf(v.struck[0])
+	}
+	return processes, err
 }
+
+func (v *victim) lose() error { return v.machine.Lose() }
 
 func (v *victim) recover(ctx context.Context) error {
 	own := v.cluster.own
@@ -75,6 +87,12 @@ func (v *victim) recover(ctx context.Context) error {
 		return own.Launch(ctx)
 	}
 	operator := fault.Injector{Cluster: own}
+	if v.machine != nil {
+		if !v.promotes() {
+			return nil
+		}
+		return operator.Promote(ctx, v.struck[0])
+	}
 	if err := operator.Replace(ctx, v.struck[0]); err != nil {
 		return err
 	}
@@ -84,6 +102,9 @@ func (v *victim) recover(ctx context.Context) error {
 
 func (v *victim) read(ctx context.Context, a *bench.Auditor) error {
 	v.tail.Load().stop()
+	if v.machine != nil && len(v.cluster.own.Nodes) == 1 {
+		return nil // no queue is left
+	}
 	if _, err := v.cluster.findLeaders(ctx); err != nil {
 		return err
 	}

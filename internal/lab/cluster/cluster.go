@@ -24,6 +24,7 @@ type Spec struct {
 	SegmentBytes int64    // 0: the broker's default
 	Links        bool     // a [Link] for each way between two nodes: takes programs built with the tag faults
 	Disks        bool     // brokers obey [Node.SetDiskRules]: takes the same programs
+	Machines     bool     // brokers allow [Cluster.MachineOf]
 	Conf         []string // more lines for the configuration of every broker
 	NameServers  int      // 0: one
 	Pages        bool     // brokers serve HTTP
@@ -72,10 +73,11 @@ type Cluster struct {
 	Spec        Spec
 	Programs    Programs
 
-	dir    string
-	client *remoting.Client
-	links  []*Link
-	wan    wan.Links
+	dir      string
+	client   *remoting.Client
+	links    []*Link
+	wan      wan.Links
+	machines []*Machine
 }
 
 // name returns that of the broker, and of the raft group.
@@ -307,8 +309,12 @@ func (c *Cluster) Stop() error {
 	for _, l := range c.links {
 		errs = append(errs, l.Close())
 	}
+	for _, m := range c.machines {
+		m.release()
+	}
 	errs = append(errs, c.wan.Close())
 	c.links = nil
+	c.machines = nil
 	c.wan = nil
 	if c.client != nil {
 		errs = append(errs, c.client.Close())

@@ -6,6 +6,7 @@
 //	ports.go    free ports on loopback addresses
 //	link.go     a TCP proxy that cuts, delays or silences a connection between two nodes
 //	disk.go     slow and failing disks
+//	machine_linux.go  the loss of a node's machine: silence instead of a reset
 //	node.go     a place where a program of ours runs, stops and runs again
 //	cluster.go  name servers and the brokers around one log
 //	layout.go   their addresses and configuration, on one machine or several

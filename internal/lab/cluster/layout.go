@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"net"
+	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -101,6 +102,10 @@ func (c *Cluster) layOut(ctx context.Context) error {
 		}
 		if c.Spec.Disks {
 			node.watchRules()
+		}
+		if c.Spec.Machines {
+			// Go listens with multipath TCP, whose sockets lack the option that makes them drop packets.
+			node.Env = append(node.Env, "GODEBUG="+os.Getenv("GODEBUG")+",multipathtcp=0")
 		}
 		c.Nodes = append(c.Nodes, node)
 	}

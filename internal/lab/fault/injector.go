@@ -65,7 +65,7 @@ func (x *Injector) Strike(ctx context.Context, event string) (began time.Time, e
 	case results.FailHandover:
 		x.later.Go("handover", func(ctx context.Context) error {
 			if !x.Spec.Mode().FailsOver() {
-				return x.promote(ctx, n)
+				return x.Promote(ctx, n)
 			}
 			return x.admin(ctx, "transferLeader", "-n", x.NameServer, "-b", n.Addr)
 		})
@@ -149,7 +149,7 @@ func (x *Injector) Replace(ctx context.Context, n *cluster.Node) error {
 		return nil
 	}
 	if x.Spec.Mode().HasSlaves() {
-		if err := x.promote(ctx, n); err != nil {
+		if err := x.Promote(ctx, n); err != nil {
 			return err
 		}
 	}
@@ -164,8 +164,8 @@ func (x *Injector) other(than *cluster.Node) *cluster.Node {
 	return x.Nodes[i]
 }
 
-// promote makes the other node of a pair its master.
-func (x *Injector) promote(ctx context.Context, master *cluster.Node) error {
+// Promote makes the other node of a pair its master.
+func (x *Injector) Promote(ctx context.Context, master *cluster.Node) error {
 	return x.admin(ctx, "promote", "-n", x.NameServer, "-b", x.other(master).Addr, "--accept-loss")
 }
 

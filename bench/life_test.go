@@ -121,6 +121,18 @@ func TestEqualLoad(t *testing.T) {
 	}
 }
 
+// Proves that a fault beside the same setting without one has no open part, and does not lower the load of the others.
+func TestFaultsKeepOutOfEqualLoad(t *testing.T) {
+	calm := testCell()
+	calm.Rate = ""
+	struck := calm.With(map[string]string{results.FactorFault: results.FaultPowerCut})
+	r := &matrixRun{p: &Plan{Cells: []results.Cell{calm, struck}}, manifest: &results.Manifest{}}
+	require.Equal(t, []results.Cell{calm}, r.sharingLoad(calm))
+	require.True(t, r.p.onlyTrial(struck))
+	require.False(t, r.p.onlyTrial(calm))
+	require.False(t, (&Plan{Cells: []results.Cell{struck}}).onlyTrial(struck), "no other cell has its latency")
+}
+
 // Proves that a curve rises to the limit of its own cell, that its messages are audited, and that cells share their floors.
 func TestCurvesAndFloors(t *testing.T) {
 	labtest.Long(t)

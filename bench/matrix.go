@@ -336,7 +336,7 @@ func (p *Plan) estimate() time.Duration {
 func (p *Plan) estimateRep(c results.Cell) time.Duration {
 	w := p.workload(c)
 	per := w.partTime()
-	if rate, _ := w.rate(); rate.Closed && rate.Open { // Check has validated it
+	if rate, _ := w.rate(); rate.Closed && rate.Open && !p.onlyTrial(c) { // Check has validated it
 		return 2*per + w.searchTime()
 	}
 	return per

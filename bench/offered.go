@@ -26,7 +26,8 @@ const (
 // sharesLoad reports whether the open part of a cell has the load of those that it is compared with.
 func sharesLoad(c results.Cell) bool { return c.Rate == "" && !c.SearchesRate() }
 
-// sharingLoad returns the cells that have the same load as c, with c itself.
+// sharingLoad returns the cells that have the same load as c, with c itself. They have the same fault: the simulated drive
+// of a power cut must not decide the load of a disk.
 func (r *matrixRun) sharingLoad(c results.Cell) (cells []results.Cell) {
 	id := c.ID()
 	for _, question := range results.Questions(r.p.Cells) {
@@ -34,12 +35,18 @@ func (r *matrixRun) sharingLoad(c results.Cell) (cells []results.Cell) {
 			continue
 		}
 		for _, i := range question {
-			if other := r.p.Cells[i]; sharesLoad(other) && !r.manifest.IsAbsent(other) {
+			if other := r.p.Cells[i]; sharesLoad(other) && other.Fault() == c.Fault() && !r.manifest.IsAbsent(other) {
 				cells = append(cells, other)
 			}
 		}
 	}
 	return cells
+}
+
+// onlyTrial reports whether a cell needs no open part: it has a fault, and the same setting without one has the latency.
+func (p *Plan) onlyTrial(c results.Cell) bool {
+	calm := c.WithoutFault().ID()
+	return c.Fault() != "" && sharesLoad(c) && slices.ContainsFunc(p.Cells, func(other results.Cell) bool { return other.ID() == calm })
 }
 
 // noteSpeed records the throughput of a repetition, and the loads that an earlier run has chosen.

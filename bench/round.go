@@ -49,7 +49,7 @@ func (r *matrixRun) prepare(ctx context.Context, c results.Cell, block, pos int)
 	if s.rate, err = s.w.rate(); err != nil {
 		return nil, err
 	}
-	if s.rate.Fraction > 0 && p.skipsLatency(c, block) {
+	if s.rate.Fraction > 0 && (p.skipsLatency(c, block) || p.onlyTrial(c)) {
 		s.rate.Open = false
 		s.rep.ClosedOnly = true
 	}

@@ -20,7 +20,7 @@ type Rep struct {
 	Loads []TriedLoad `json:"loads,omitempty"`
 	// Curve has further loads beside that of Open, lowest first, in some rounds of a matrix.
 	Curve []LoadPoint `json:"curve,omitempty"`
-	// ClosedOnly marks a round that was added to decide on throughput, and has no open part.
+	// ClosedOnly marks a round that was added to decide on throughput, or is only a trial of a fault, and has no open part.
 	ClosedOnly bool `json:"closed_only,omitempty"`
 }
 

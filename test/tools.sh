@@ -2,7 +2,7 @@
 # Installs the Debian packages whose programs the tests need and this machine lacks. With "all", also those of release-check.
 set -eu
 wanted="chromium:chromium mkfs.ext4:e2fsprogs /usr/sbin/sshd:openssh-server ssh:openssh-client ip:iproute2 gcc:gcc
-	javac:default-jdk-headless mvn:maven npm:npm pip3:python3-pip"
+	javac:default-jdk-headless mvn:maven npm:npm pip3:python3-pip rsvg-convert:librsvg2-bin"
 [ "${1:-}" != all ] || wanted="$wanted mkfs.xfs:xfsprogs mkfs.btrfs:btrfs-progs cargo:cargo
 	systemd-nspawn:systemd-container iptables:iptables runc:runc qemu-aarch64:qemu-user curl:curl
 	wine:wine wine:wine64 x86_64-w64-mingw32-ld:binutils-mingw-w64-x86-64"

@@ -38,7 +38,7 @@ func TestSaveCharts(t *testing.T) {
 		require.Equal(t, "http://www.w3.org/2000/svg", root.XMLName.Space)
 	}
 
-	for line, want := range map[string]string{"report run": ">p99 latency over load<", "report faults": "Outage: the median", "compare run run": ">Ratios<"} {
+	for line, want := range map[string]string{"report run": ">p99 latency over load<", "report faults": "Losses are sums", "compare run run": ">Ratios<"} {
 		command(line + " --svg one.svg")
 		require.Contains(t, textOf(t, "one.svg"), want)
 	}

@@ -9,28 +9,31 @@ import (
 )
 
 // Proves that the flags of the user replace those of durability, that only loads which allow it get short rounds, and
-// that a machine without a drive leaves the power cuts out and records why.
+// that a host leaves out the faults that it does not allow, and records why.
 func TestDurabilityFlags(t *testing.T) {
 	for _, c := range []struct {
-		flags, noDrive string
-		cells          int
-		duration       string
+		flags, noDrive, noMachine string
+		cells                     int
+		faults, duration          string
 	}{
-		{"", "", 24, "2s"},
-		{"", "it needs root", 16, "2s"},
-		{"--repl=sync --write=mmap,direct --duration=5s", "", 12, "5s"},
-		{"--load=streaming", "", 24, "10s"},
-		{"--budget=1m", "", 24, "2s"},
+		{"", "", "", 30, "none,powercut,machine", "1s"},
+		{"", "it needs root", "", 20, "none,machine", "1s"},
+		{"", "", "it needs Linux", 30, "none,powercut,kill", "1s"},
+		{"--repl=sync --write=mmap,direct --duration=5s --fault=none,kill", "", "", 8, "none,kill", "5s"},
+		{"--load=streaming", "", "", 30, "none,powercut,machine", "10s"},
+		{"--budget=1m", "", "", 30, "none,powercut,machine", "1s"},
+		{"--max-rounds=8", "", "", 30, "none,powercut,machine", "1s"},
 	} {
 		var f runFlags
 		f.declare(pflag.NewFlagSet("", pflag.ContinueOnError))
 		require.NoError(t, f.all.Parse(strings.Fields(c.flags)))
-		f.forDurability(c.noDrive)
+		f.forDurability(c.noDrive, c.noMachine)
 		require.NoError(t, f.chooseMethod())
 		cells, err := f.allCells()
 		require.NoError(t, err)
 		require.Len(t, cells, c.cells, c.flags)
 		require.Equal(t, c.duration, f.text("duration"), c.flags)
-		require.Contains(t, strings.Join(f.notes, ""), c.noDrive)
+		require.Equal(t, c.faults, f.text("fault"), c.flags)
+		require.Contains(t, strings.Join(f.notes, ""), c.noDrive+c.noMachine)
 	}
 }

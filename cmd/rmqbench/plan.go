@@ -42,6 +42,10 @@ func (f *runFlags) plan() (bench.Plan, error) {
 		p.Pinned = []string{results.FactorLinger}
 	}
 	f.addMethod(&p)
+	if f.chartOnly {
+		p.Curves = false
+		p.Turns = true // so both parts of a round share one start and one audit
+	}
 
 	var err error
 	if p.Cells, err = f.allCells(); err == nil {

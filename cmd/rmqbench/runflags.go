@@ -47,6 +47,8 @@ type runFlags struct {
 	targets []*target // the result of --target and --cluster
 	notes   []string  // for the manifest
 	decides bool      // the budget ends the rounds, not --reps
+
+	chartOnly bool // the run is for the durability chart, and needs no curves
 }
 
 func newRunCmd(stdout, stderr io.Writer) *cobra.Command {

@@ -1,11 +1,9 @@
 package report
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
-	"rmq/internal/factor"
 	"rmq/internal/page"
 	"rmq/results"
 )
@@ -26,7 +24,7 @@ type durability struct {
 
 // durability returns nil unless the run has a setting both with and without a fault.
 func (r *Renderer) durability() *durability {
-	d := &durability{whole: r, faults: []string{results.FaultPowerCut, results.FaultKill}}
+	d := &durability{whole: r, faults: []string{results.FaultPowerCut}}
 	paired := false
 	for _, v := range r.cells {
 		switch {
@@ -62,7 +60,14 @@ func (r *Renderer) withoutFaults() *Renderer {
 
 // trials returns the trials of a fault on the setting of v.
 func (d *durability) trials(v *cellView, fault string) faultSum {
-	return sumFaults(d.whole.byID[v.Cell.With(map[string]string{results.FactorFault: fault}).ID()])
+	c := v.Cell.With(map[string]string{results.FactorFault: fault})
+	sum := sumFaults(d.whole.byID[c.ID()])
+	// rmqbench promotes a slave within milliseconds. Beside an election that would make failover look useless.
+	if c.NeedsOperator() {
+		sum.untimed = true
+		sum.outagesUS = nil
+	}
+	return sum
 }
 
 // speed returns the throughput and the latencies of a cell. A broken one has none.
@@ -99,108 +104,116 @@ func (d *durability) addTo(doc *page.Block, f page.Form, detailed bool) {
 	}
 }
 
-// block returns the chart for HTML, and a table for the other forms.
+// block returns the chart for HTML, and tables for the other forms.
 func (d *durability) block(f page.Form) *page.Block {
 	b := &page.Block{ID: "durability", Title: durabilityTitle, Class: "card"}
-	switch f {
-	case page.ForHTML:
+	if f == page.ForHTML {
 		s := newChart(d.width(), durabilityTitle)
 		d.draw(s)
 		b.Add(page.Chart{Picture: s.close(), Wide: true})
-	case page.ForMarkdown:
-		b.Add(d.table(true, d.faults...))
-	default:
-		// One fault fits into 80 columns.
-		b.Add(page.Group("", d.table(true)))
+	} else {
+		b.Add(page.Group("", d.speedTable()))
 		for _, fault := range d.faults {
-			b.Add(page.Group("", d.table(false, fault)))
+			b.Add(page.Group("", d.faultTable(fault)))
 		}
 	}
-	for _, note := range d.explanations() {
+	faults, figures := d.explanations()
+	for _, note := range append([]string{d.speedLegend(), joined(" ", faults, figures)}, d.failures()...) {
 		b.Add(page.Aside(note))
 	}
 	return b
 }
 
-// table has a row for each setting, and three columns for each of the faults.
-func (d *durability) table(withSpeed bool, faults ...string) *page.Table {
+func (d *durability) speedTable() *page.Table {
 	t := &page.Table{}
 	for _, v := range d.cells {
+		rate, p50, p99 := d.speed(v)
 		row := t.Row()
 		row.Left("setting", v.Name)
-		if withSpeed {
-			rate, p50, p99 := d.speed(v)
-			row.Right("msg/s", rate.text())
-			row.Right("p50", p50.text())
-			row.Right("p99", p99.text())
+		row.Right("msg/s", rate.text())
+		row.Right("p50", p50.text())
+		row.Right("p99", p99.text())
+	}
+	return t
+}
+
+// faultTable has the loss and the outage of each setting, within 80 columns.
+func (d *durability) faultTable(fault string) *page.Table {
+	lostHead := "lost"
+	trials := estimateOf(d.cells, func(v *cellView) float64 { return float64(d.trials(v, fault).trials) }).Values
+	if len(trials) > 0 {
+		lostHead = "lost in " + rangeText(trials, results.FormatCount) + " trials"
+		if slices.Max(trials) == 1 {
+			lostHead = "lost in 1 trial"
 		}
-		for _, fault := range faults {
-			lost, outage := notMeasured, ""
-			sum := d.trials(v, fault)
-			if sum.trials > 0 {
-				lost = sum.lostText() + sum.luck() + " of " + results.FormatCount(float64(sum.Acked))
-				outage = sum.outageText()
-			}
-			row.Right(phrase(results.FactorFault, fault)+": lost", lost)
-			row.Right("outage", orDash(outage))
-			row.Right("trials", fmt.Sprint(sum.trials))
+	}
+
+	t := &page.Table{}
+	for _, v := range d.cells {
+		lost, outage := notMeasured, ""
+		if sum := d.trials(v, fault); sum.trials > 0 {
+			lost = sum.lostText() + sum.luck() + " of " + results.FormatCount(float64(sum.Acked))
+			outage = sum.outageText()
 		}
+		row := t.Row()
+		row.Left(phrase(results.FactorFault, fault), v.Name)
+		row.Right(lostHead, lost)
+		row.Right("outage", orDash(outage))
 	}
 	return t
 }
 
 // faultMeanings describe what rmqbench does, and so what a figure does not show.
 var faultMeanings = map[string]string{
-	results.FaultPowerCut: "Power cut: all nodes at once, on a simulated drive that was synced before the round. " +
-		"The outage counts from the return of the power, without a boot.",
-	results.FaultKill:   "Kill: SIGKILL of the leader; its disk, page cache and sent data survive, unlike those of a dead machine.",
-	results.FaultFreeze: "Freeze: SIGSTOP of the leader, which resumes after some seconds.",
+	results.FaultPowerCut: "Power cut: all nodes at once, on a simulated drive; the outage omits the boot.",
+	results.FaultMachine:  "Machine lost: the leader falls silent, and its disk and unsent bytes are gone.",
+	results.FaultKill:     "Leader killed: its disk and socket buffers survive; a single node restarts.",
+	results.FaultFreeze:   "Leader frozen: it resumes after some seconds.",
 }
 
-// explanations returns the paragraphs below the figures.
-func (d *durability) explanations() []string {
-	said := []string{
-		joined(" ", "Without a fault:", strings.Replace(d.legend(), "Throughput", "throughput", 1), d.floorLine()),
-		"Lost: acknowledged and not read back, in all trials; a few trials can show a loss, but not rule one out.",
-		"Outage: the median time to the next acknowledgement.",
-	}
-	var remarks []string
+// explanations returns two paragraphs: on the faults, and on the figures.
+func (d *durability) explanations() (faults, figures string) {
+	var meanings []string
+	luck := ""
 	for _, fault := range d.faults {
-		var sentences []string
 		for _, v := range d.cells {
 			sum := d.trials(v, fault)
 			if sum.trials > 0 {
-				sentences = appendNew(sentences, faultMeanings[fault], intervention(v.Cell, fault))
+				meanings = appendNew(meanings, faultMeanings[fault])
 			}
 			if sum.luck() != "" {
-				remarks = appendNew(remarks, "* Not guaranteed: this mode may lose messages in this fault.")
-			}
-			if sum.Lost > 0 {
-				remarks = appendNew(remarks, "A fault takes the end of the log, so the share of lost messages holds only for rounds of this length.")
-			}
-			for _, why := range sum.whys {
-				remarks = append(remarks, page.UpperFirst(v.Name)+", "+fault+": "+brief(why))
+				luck = "* Not guaranteed: this mode can lose messages."
 			}
 		}
-		said = appendNew(said, strings.Join(sentences, " "))
 	}
-	for _, a := range d.run.Manifest.Absent {
-		remarks = appendNew(remarks, "Not measured: "+brief(a.Why))
-	}
-	return append(said, remarks...)
+	return joined(" ", meanings...), joined(" ", "Losses are sums, other figures medians.", luck)
 }
 
-// intervention names what rmqbench does in place of an operator, who would take far longer; "" if nothing.
-func intervention(c results.Cell, fault string) string {
-	switch mode := c.Mode(); {
-	case fault != results.FaultKill || mode.FailsOver():
-		return ""
-	case !mode.Replicated():
-		return "rmqbench restarts a lone node at once."
-	case !factor.IsRMQ(c.Driver) || !mode.HasSlaves():
-		return ""
-	case mode.WaitsForSlave():
-		return "rmqbench promotes a sync slave at once, and restarts the old master as its slave."
+// failures returns why figures are missing.
+func (d *durability) failures() (said []string) {
+	for _, fault := range d.faults {
+		for _, v := range d.cells {
+			for _, why := range d.trials(v, fault).whys {
+				said = append(said, page.UpperFirst(v.Name)+", "+phrase(results.FactorFault, fault)+": "+brief(why))
+			}
+		}
 	}
-	return "rmqbench promotes an async slave at once."
+	for _, a := range d.run.Manifest.Absent {
+		said = appendNew(said, "Not measured: "+brief(a.Why))
+	}
+	return said
+}
+
+// speedLegend explains the figures without a fault.
+func (d *durability) speedLegend() string {
+	return joined(" ", "Without a fault:", strings.Replace(d.legend(), "Throughput", "throughput", 1), d.floorLine())
+}
+
+// equalLoad returns the load at which all latencies were measured beside full speed; 0 unless there is one.
+func (d *durability) equalLoad() float64 {
+	loads := distinct(filter(d.ran(), func(v *cellView) bool { return v.Open != nil }), (*cellView).sharedLoad)
+	if len(loads) != 1 {
+		return 0
+	}
+	return loads[0]
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"rmq/internal/page"
@@ -12,10 +13,10 @@ import (
 
 // The widths of the columns of the durability chart.
 const (
-	speedW   = 120.0
-	latencyW = 90.0
-	lossW    = 175.0
-	outageW  = 80.0
+	speedW   = 125.0
+	latencyW = 95.0
+	lossW    = 165.0
+	outageW  = 85.0
 )
 
 // Durability writes a self-contained SVG image with the throughput and the latency of each setting, beside the loss and the
@@ -25,23 +26,38 @@ func (r *Renderer) Durability(w io.Writer) error {
 	if d == nil {
 		return nil
 	}
-	s := newChart(d.width(), durabilityTitle)
-	s.paragraph("headline", durabilityTitle)
-	s.h += 4
+	s := newImage(d.width(), durabilityTitle)
 	m := r.run.Manifest
 	s.paragraph("axis", fmt.Sprintf("%s; %s. rmq %s, %s.", d.subject(), d.rounds(), m.Version, m.Started.UTC().Format(time.DateOnly)))
-	s.paragraph("axis", r.where())
-	d.draw(s)
-
 	// The image travels without the report, so it needs the report's warnings.
-	notes := slices.Concat(d.explanations(), r.warnings())
-	for _, s := range r.troubles() {
-		notes = append(notes, s.Text)
+	setting := []string{r.where()}
+	for _, warning := range r.warnings() {
+		setting = append(setting, page.UpperFirst(strings.TrimSuffix(warning, "."))+".")
 	}
-	for _, note := range notes {
-		s.paragraph("axis", page.UpperFirst(note))
+	s.paragraph("axis", joined(" ", setting...))
+	d.draw(s)
+	for _, note := range d.footnotes() {
+		s.paragraph("axis", note)
 	}
 	return s.writeImage(w)
+}
+
+// footnotes returns the paragraphs below the image. There are two, unless the run had trouble or unequal loads.
+func (d *durability) footnotes() []string {
+	faults, figures := d.explanations()
+	notes := []string{faults, figures}
+	marks := d.whole.footnotes()
+	for _, s := range d.whole.troubles() {
+		if slices.Contains(marks, s) {
+			notes[1] += " " + s.Text
+		} else {
+			notes = append(notes, page.UpperFirst(s.Text))
+		}
+	}
+	if d.equalLoad() == 0 {
+		notes = append(notes, d.speedLegend())
+	}
+	return append(notes, d.failures()...)
 }
 
 // namesW returns the width of the first column.
@@ -76,7 +92,12 @@ func (d *durability) draw(s *svg) {
 	s.line("base", 0, s.h-8, s.w, s.h-8)
 
 	x := d.namesW()
-	s.text("value", "start", x, top-24, "Without a fault")
+	if load := d.equalLoad(); load > 0 {
+		s.text("value", "start", x, top-24, "Full speed")
+		s.text("value", "start", x+speedW, top-24, "Latency at "+results.FormatRate(load))
+	} else {
+		s.text("value", "start", x, top-24, "Without a fault")
+	}
 	drawColumn(s, "throughput (msg/s)", rates, point{x, top}, speedW, 0)
 	drawColumn(s, "p50", medians, point{x + speedW, top}, latencyW, 0)
 	drawColumn(s, "p99", tails, point{x + speedW + latencyW, top}, latencyW, 0)
@@ -107,7 +128,7 @@ func (d *durability) drawFault(s *svg, fault string, at point) {
 			class += " kept"
 		}
 		s.text(class, "start", at.x, y+16, sum.lostText()+" lost"+sum.luck())
-		if sum.LostS > 0 && sum.Unread+sum.Corrupted == 0 {
+		if sum.LostS > 0 && sum.Unread+sum.Corrupted == 0 && !sum.lostAll() {
 			s.text("axis", "end", at.x+lossW-14, y+16, "last "+results.FormatUS(sum.LostS*1e6))
 		}
 		s.text("axis", "start", at.x, y+31, "of "+results.FormatCount(float64(sum.Acked))+" in "+count(sum.trials, "trial"))
@@ -139,6 +160,11 @@ func drawColumn(s *svg, head string, rows []strip, at point, w, end float64) {
 	}
 	for i, r := range rows {
 		y := at.y + float64(i)*durabilityRowH
+		if r.caveat == untilOperator { // too wide for one line
+			s.text("none lost", "start", at.x, y+16, "until an")
+			s.text("none lost", "start", at.x, y+31, "operator acts")
+			continue
+		}
 		if r.est.N == 0 {
 			s.text("none", "start", at.x, y+23, r.text())
 			continue

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"rmq/internal/factor"
+	"rmq/internal/nextack"
 	"rmq/replication/modes"
 )
 
@@ -145,10 +146,8 @@ type FailoverTrial struct {
 // second before the event to the end of the trial. Times are in ms since the event unless they are lengths.
 type FailoverClientTrial struct {
 	Client string `json:"client"`
-	// NextAckMS is the time at which acknowledgements resumed. It is the end of the longest silence that began within
-	// 300 ms of the event, provided that a message was affected or the second before had no silence as long. Otherwise
-	// it is the first acknowledgement of a message sent after the event. Later silences show in WindowMS. nil: no
-	// acknowledgement came.
+	// NextAckMS is the outage, as in [Fault]: the end of the longest silence that began within 300 ms of the event. Later
+	// silences show in WindowMS. nil: no acknowledgement came.
 	NextAckMS *float64 `json:"next_ack_ms"`
 	// WindowMS is the unavailable window by due time. Each affected message (delayed, failed, left unknown or never
 	// answered) waits from its due time until any message sent no earlier is acknowledged; WindowMS is the longest such
@@ -180,21 +179,13 @@ type FailoverClientTrial struct {
 }
 
 // FailoverSample is one message of a client, times in ns since the event.
-type FailoverSample struct {
-	Due    int64
-	Sent   int64
-	Done   int64 // when it was answered; math.MaxInt64: never
-	Failed bool  // it was not acknowledged
-	// Unknown marks a message without an acknowledgement that may be stored all the same.
-	Unknown bool
-}
+type FailoverSample = nextack.Send
 
 // Lengths of time in the analysis of a trial, in ns.
 const (
-	failoverBefore  = int64(time.Second)            // the baseline before the event
+	failoverBefore  = int64(nextack.Baseline)
 	failoverAtLeast = int64(5 * time.Millisecond)   // no faster response counts as delayed
 	failoverSpan    = int64(100 * time.Millisecond) // the window over which to95 takes the rate
-	failoverOnset   = int64(300 * time.Millisecond) // a silence that begins this soon is put down to the event
 )
 
 // FailoverLate returns the response time, in ns, beyond which a message counts as delayed: twice the p99 of the second
@@ -224,9 +215,8 @@ func AnalyseFailover(client string, samples []FailoverSample, after time.Duratio
 	}
 	bins := make([]int32, int(end/int64(FailoverBin))-t.FirstBin+1)
 	var acks []int64
-	var hurt []FailoverSample     // the messages that the event affected
-	first := int64(math.MaxInt64) // the first acknowledgement of a message sent after the event
-	longest := int64(0)           // the longest response
+	var hurt []FailoverSample // the messages that the event affected
+	longest := int64(0)       // the longest response
 	for _, s := range samples {
 		// Acknowledgements count by the time at which they came, whenever their message was due.
 		acked := !s.Failed && s.Done < math.MaxInt64
@@ -235,9 +225,6 @@ func AnalyseFailover(client string, samples []FailoverSample, after time.Duratio
 			i := int(floorDiv(s.Done, int64(FailoverBin))) - t.FirstBin
 			if i >= 0 && i < len(bins) {
 				bins[i]++
-			}
-			if s.Sent >= 0 {
-				first = min(first, s.Done)
 			}
 		}
 
@@ -275,21 +262,10 @@ func AnalyseFailover(client string, samples []FailoverSample, after time.Duratio
 	before, _ := slices.BinarySearch(acks, 0)
 	t.BeforePerS = float64(before) / (float64(failoverBefore) / 1e9)
 
-	next := first
 	if len(acks) > 0 {
-		silence, ofEvent, over := longestSilence(acks, before, end)
-		t.SilenceMS = Ptr(ms(silence))
-		usual := int64(0)
-		for i := 1; i < before; i++ {
-			usual = max(usual, acks[i]-acks[i-1])
-		}
-		// A silence is put down to the event only if it affected a message or was longer than any in the baseline.
-		byEvent := len(hurt) > 0 || ofEvent > usual
-		if byEvent && over > next {
-			next = over
-		}
+		t.SilenceMS = Ptr(ms(longestGap(acks, before, end)))
 	}
-	if next <= end {
+	if next := nextack.After(samples, end, late); next != nextack.Never {
 		t.NextAckMS = Ptr(ms(next))
 		t.WindowMS = unavailable(samples, hurt, end)
 		t.To95MS = to95(acks, before, next, end)
@@ -297,29 +273,18 @@ func AnalyseFailover(client string, samples []FailoverSample, after time.Duratio
 	return t
 }
 
-// longestSilence looks at the gaps between acknowledgements from acks[before] on, the first one after the event. It
-// returns the longest gap, the longest of those that begin soon after the event, and the end of the latter:
-// math.MaxInt64 if it lasts to the end of the trial.
-func longestSilence(acks []int64, before int, end int64) (longest, ofEvent, over int64) {
+// longestGap returns the longest time without an acknowledgement that ends after the event. acks[before] is the first
+// acknowledgement after it.
+func longestGap(acks []int64, before int, end int64) (longest int64) {
 	last := int64(0)
 	if before > 0 {
 		last = acks[before-1]
 	}
-	for i := before; i <= len(acks); i++ {
-		at := end
-		until := int64(math.MaxInt64)
-		if i < len(acks) {
-			at = acks[i]
-			until = acks[i]
-		}
+	for _, at := range acks[before:] {
 		longest = max(longest, at-last)
-		if last < failoverOnset && at-last > ofEvent {
-			ofEvent = at - last
-			over = until
-		}
 		last = at
 	}
-	return longest, ofEvent, over
+	return max(longest, end-last)
 }
 
 // unavailable returns the longest wait of a message in hurt, from its due time until any message sent no earlier was
@@ -361,7 +326,7 @@ func unavailable(samples, hurt []FailoverSample, end int64) *float64 {
 // and steps by one bin.
 func to95(acks []int64, before int, next, end int64) *float64 {
 	want := 0.95 * float64(before) * float64(failoverSpan) / float64(failoverBefore)
-	if before == 0 || next == math.MaxInt64 {
+	if before == 0 {
 		return nil
 	}
 

@@ -28,7 +28,7 @@ var floors = map[string]int{
 	"rmq/engine":           2,
 	"rmq/remoting":         2,
 	"rmq/client":           3,
-	"rmq/internal/traffic": -1, "rmq/internal/shape": 0,
+	"rmq/internal/nextack": -1, "rmq/internal/traffic": -1, "rmq/internal/shape": 0,
 	"rmq/engine/storetool": 3, "rmq/results": 3, "rmq/results/report": 4,
 	"rmq/replication/modes": 0, "rmq/replication": 3, "rmq/replication/ha": 4, "rmq/replication/ha/internal/failover": 0, "rmq/replication/ha/internal/role": 1, "rmq/replication/raftlog": 4,
 	"rmq/broker/tablelog": 4, "rmq/broker/tier": 4, "rmq/broker/pop": 4, "rmq/broker/lite": 4, "rmq/broker/timer": 4, "rmq/broker/transaction": 4, "rmq/broker": 5, "rmq/namesrv": 4,

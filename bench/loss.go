@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"rmq/internal/lab/ledger"
-	"rmq/internal/run"
 	"rmq/results"
 )
 
@@ -76,46 +75,33 @@ func (f *faultRun) outcome(ctx context.Context, first snapshot) (*Outcome, error
 	return out, context.Cause(ctx)
 }
 
-// audit reads the queues until no message is missing, or their number has not changed for Victim.Rest. A message that
-// any pass has found is not missing, because reading takes messages out of RabbitMQ and Artemis.
+// audit looks for the acknowledged messages, and times their loss.
 func (f *faultRun) audit(ctx context.Context, books *ledger.Books) {
-	r := &f.result
-	workers := f.everyWorker()
-	for since := time.Now(); ; {
-		a := ledger.NewAuditor(f.runID, books)
-		err := f.Read(ctx, a)
-		if err == nil {
-			err = a.Gaps()
-		}
-		v := a.Outcome()
-		r.Duplicated = max(r.Duplicated, v.Duplicated)
-		r.Corrupted = max(r.Corrupted, v.Corrupted)
+	found := ledger.Search{
+		RunID:    f.runID,
+		Read:     f.Read,
+		Every:    min(f.timeout/10, time.Second),
+		Rest:     min(f.timeout, f.Rest),
+		Patience: min(f.timeout, readTimeout),
+	}.Run(ctx, books)
 
-		var missing ledger.Set
+	r := &f.result
+	r.Duplicated = found.Duplicated
+	r.Corrupted = found.Corrupted
+	r.Unread = 0
+	switch {
+	case found.Missing == 0:
+	case found.Err != nil:
+		r.Unread = found.Missing
+		r.Why = "messages could not be read: " + oneLine(found.Err)
+	default:
+		workers := f.everyWorker()
 		oldest := f.struck - int64(time.Millisecond) // a loss never takes no time
-		for seq := range a.NotInQueues() {
-			missing.Add(seq)
+		for seq := range found.Reading.Lost() {
 			oldest = min(oldest, workers[seq%int64(len(workers))].times.at(seq))
 		}
-		books.Acked = missing
-		if n := missing.Without(&ledger.Set{}); n < r.Unread {
-			r.Unread = n
-			since = time.Now()
-		}
-
-		switch waited := time.Since(since); {
-		case r.Unread == 0 || ctx.Err() != nil:
-			return
-		case err == nil && waited >= min(f.timeout, f.Rest):
-			r.Lost = r.Unread
-			r.LostS = seconds(f.struck - oldest)
-			r.Unread = 0
-			return
-		case err != nil && waited >= min(f.timeout, readTimeout):
-			r.Why = "messages could not be read: " + oneLine(err)
-			return
-		}
-		run.Sleep(ctx, min(f.timeout/10, time.Second), nil)
+		r.Lost = found.Missing
+		r.LostS = seconds(f.struck - oldest)
 	}
 }
 

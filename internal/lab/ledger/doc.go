@@ -13,5 +13,6 @@
 //	sized.go    such bodies of any size; anonymous.go counts those that are too short for a number
 //	books.go    the senders' record, and the findings of one reading of a store
 //	audit.go    the judge of a benchmark, which reads queues and the log
+//	search.go   its passes over the queues after a fault
 //	tally.go    the judge of a load that outlasts retention
 package ledger

@@ -7,11 +7,14 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"runtime"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
 	"rmq/internal/host"
+	"rmq/internal/nextack"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
 	"rmq/results"
@@ -74,7 +77,7 @@ func (w *Workload) validateFault(complain func(format string, args ...any)) {
 
 // faultRun is the fault of a part.
 //
-//	warm-up ── measure ── counters ── strike ── outage ── first probe acknowledged ── audit
+//	warm-up ── measure ── counters ── strike ── outage ── probes acknowledged ── audit
 //	└─────────────── load ─────────────────┘
 type faultRun struct {
 	*partRun
@@ -128,7 +131,7 @@ func (p *partRun) arm(ctx context.Context) (err error) {
 		// The client of an application has its routes before the fault.
 		ctx, cancel := context.WithTimeout(ctx, faultTimeout)
 		defer cancel()
-		if _, err := f.nextAck(ctx); err != nil {
+		if _, err := f.probe(ctx, f.clock.now(), 0); err != nil {
 			return fmt.Errorf("nothing was acknowledged before the fault: %w", err)
 		}
 	}
@@ -263,15 +266,15 @@ func (f *faultRun) salvage(ctx context.Context) {
 	}
 }
 
-// comeBack records the time since from to the next acknowledgement, or why none came. operator runs meanwhile.
+// comeBack records the outage that began at from, or why it did not end. operator runs meanwhile.
 func (f *faultRun) comeBack(ctx context.Context, from int64, operator func(context.Context) error) {
 	ctx, cancel := context.WithTimeout(ctx, f.timeout)
 	defer cancel()
-	var at int64
+	var outage int64
 	var err error
 	if f.Probe == nil {
 		err = operator(ctx)
-		at = f.clock.now()
+		outage = f.clock.now() - from
 	} else {
 		var failed error
 		g := run.New(ctx, "bench/recover")
@@ -283,7 +286,11 @@ func (f *faultRun) comeBack(ctx context.Context, from int64, operator func(conte
 			}
 			return nil
 		})
-		at, err = f.nextAck(ctx)
+		var sends []nextack.Send
+		sends, err = f.probe(ctx, from, nextack.Onset)
+		if outage = nextack.After(sends, f.clock.now()-from, 0); outage != nextack.Never {
+			err = nil // even if ctx has ended within the onset
+		}
 		g.Cancel()
 		_ = g.Wait() // it returns nil
 		if err != nil {
@@ -293,7 +300,7 @@ func (f *faultRun) comeBack(ctx context.Context, from int64, operator func(conte
 
 	switch {
 	case err == nil:
-		f.result.OutageS = new(seconds(at - from))
+		f.result.OutageS = new(seconds(outage))
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		f.result.Why = fmt.Sprintf("it did not come back within %v: %s", f.timeout, oneLine(err))
 	default:
@@ -301,25 +308,44 @@ func (f *faultRun) comeBack(ctx context.Context, from int64, operator func(conte
 	}
 }
 
-// nextAck sends probes until one is acknowledged, and returns the time of that. When ctx ends it returns the last failure.
-func (f *faultRun) nextAck(ctx context.Context) (int64, error) {
-	var at atomic.Int64
-	var failure atomic.Pointer[error]
-	at.Store(neverEnds)
-	failure.Store(new(errors.New("no response")))
-	for at.Load() == neverEnds {
-		if ctx.Err() != nil {
-			return 0, *failure.Load()
-		}
+// probe sends probes until one is acknowledged that was sent at least onset after from, and returns them all. When ctx ends
+// first, it also returns the last failure.
+func (f *faultRun) probe(ctx context.Context, from int64, onset time.Duration) ([]nextack.Send, error) {
+	var mu sync.Mutex // guards sends and failure
+	var sends []nextack.Send
+	var final atomic.Bool
+	failure := errors.New("no response")
+	now := func() int64 { return f.clock.now() - from }
+
+	// The first probe is due at the fault, although it waits until the processes have ended.
+	for due := int64(0); !final.Load() && ctx.Err() == nil; due = now() {
+		sent := now()
+		mu.Lock()
+		i := len(sends)
+		sends = append(sends, nextack.Send{Due: due, Sent: sent, Done: nextack.Never})
+		mu.Unlock()
+
 		f.Probe(ctx, func(err error) {
-			if err == nil {
-				at.CompareAndSwap(neverEnds, f.clock.now())
-			} else if ctx.Err() == nil {
-				failure.Store(&err)
+			mu.Lock()
+			defer mu.Unlock()
+			sends[i].Done = now()
+			sends[i].Failed = err != nil
+			switch {
+			case err == nil && sent >= int64(onset):
+				final.Store(true)
+			case err != nil && ctx.Err() == nil:
+				failure = err
 			}
 		})
 		// A schedule would catch up after a blocked send. That burst would slow a group down just when it recovers.
 		run.Sleep(ctx, probeEvery, nil)
 	}
-	return at.Load(), nil
+
+	mu.Lock()
+	defer mu.Unlock()
+	// Late responses still write to sends.
+	if final.Load() {
+		return slices.Clone(sends), nil
+	}
+	return slices.Clone(sends), failure
 }

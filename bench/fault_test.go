@@ -31,6 +31,7 @@ type mortal struct {
 	gone     bool          // it does not come back
 	hole     bool          // its first queue offset cannot be read
 	acksLate bool          // after a freeze it acknowledges the messages in flight, and stores none
+	lingers  time.Duration // it acknowledges probes for so long after a fault
 
 	unrecovered error // of the operator
 
@@ -99,7 +100,7 @@ func (m *mortal) Abilities() SessionAbilities {
 }
 
 func (m *mortal) probe(_ context.Context, done func(error)) {
-	if !m.struck.IsZero() && (m.gone || time.Since(m.struck) < mortalOutage) {
+	if since := time.Since(m.struck); !m.struck.IsZero() && since >= m.lingers && (m.gone || since < mortalOutage) {
 		done(errors.New("connection refused"))
 		return
 	}
@@ -149,6 +150,31 @@ func TestFaultEndsTheLoad(t *testing.T) {
 		require.InEpsilon(t, mortalLatency.Microseconds(), r.Latency.Response.Max, 0.02)
 		require.Equal(t, &results.Fault{Kind: kind, Acked: int64(len(m.bodies)), OutageS: new(mortalOutage.Seconds())}, r.Fault)
 	}
+}
+
+// Proves that acknowledgements before a fault takes effect do not end its outage.
+func TestOutageOutlastsEarlyAcks(t *testing.T) {
+	r := (&mortal{lingers: 25 * time.Millisecond}).strike(t, results.FaultKill, results.PartOpen, nil)
+	require.Equal(t, new(mortalOutage.Seconds()), r.Fault.OutageS)
+}
+
+// Proves that one acknowledgement is enough before the fault, however long the next probe waits.
+func TestProbeBeforeTheFault(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &faultRun{partRun: &partRun{clock: &clock{origin: time.Now()}}}
+		first := true
+		f.Probe = func(_ context.Context, done func(error)) {
+			if first {
+				time.AfterFunc(probeEvery*3/2, func() { done(nil) })
+			} else {
+				time.Sleep(time.Second)
+			}
+			first = false
+		}
+		sends, err := f.probe(t.Context(), 0, 0)
+		require.NoError(t, err)
+		require.Len(t, sends, 2)
+	})
 }
 
 // Proves that a fault strikes in a burst, wherever the pauses are.

@@ -57,8 +57,8 @@ type Fault struct {
 	Unread     int64 `json:"unread,omitempty"`
 	Duplicated int64 `json:"duplicated"`
 	Corrupted  int64 `json:"corrupted,omitempty"` // delivered with another body
-	// OutageS is the time from the fault, or from the return of the power, to the next acknowledgement; nil if none came,
-	// or if a machine was lost and [Cell.NeedsOperator].
+	// OutageS is the time from the fault, or from the return of the power, to the end of the longest silence that began
+	// within 300 ms; nil if acknowledgements did not resume, or if a machine was lost and [Cell.NeedsOperator].
 	OutageS *float64 `json:"outage_s,omitempty"`
 	// Why is the reason why the system did not come back, or its messages could not be read; otherwise "".
 	Why string `json:"why,omitempty"`

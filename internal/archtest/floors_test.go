@@ -36,7 +36,7 @@ var floors = map[string]int{
 	"rmq/internal/fingerprint": 3, "rmq/internal/userdiff": 5,
 	"rmq/internal/lab/drive": 0, "rmq/internal/lab/wan": 0, "rmq/internal/lab/builds": 0, "rmq/internal/lab/memnet": 0, "rmq/internal/lab/grpcclient": 1, "rmq/internal/lab/cluster": 4, "rmq/internal/lab/ledger": 4, "rmq/internal/lab/running": 5, "rmq/internal/lab/seaweed": 5, "rmq/internal/lab/fault": 5, "rmq/internal/lab/fault/report": 6,
 	"rmq/internal/lab/ring": 0, "rmq/internal/lab/repeat": 0, "rmq/internal/lab/guest": 5,
-	"rmq/bench/probe": 4, "rmq/bench": 5, "rmq/bench/internal/turns": 1, "rmq/bench/internal/pending": 0, "rmq/bench/internal/sockets": 0, "rmq/bench/driver": 6, "rmq/bench/failover": 7,
+	"rmq/bench/probe": 4, "rmq/bench": 5, "rmq/bench/internal/turns": 1, "rmq/bench/internal/stream": 0, "rmq/bench/internal/pending": 0, "rmq/bench/internal/sockets": 0, "rmq/bench/driver": 6, "rmq/bench/failover": 7,
 	"rmq/bench/driver/embedded": 7, "rmq/bench/driver/exec": 7, "rmq/bench/driver/grpc": 7, "rmq/bench/driver/artemis": 7, "rmq/bench/driver/kafka": 7, "rmq/bench/driver/nats": 7, "rmq/bench/driver/pulsar": 8, "rmq/bench/driver/rabbitmq": 7, "rmq/bench/driver/rocketmq": 8,
 	"rmq/cmd/rmqbench/internal/resultdir": 6,
 	"rmq/cmd/rmqbench/internal/outage":    5, "rmq/cmd/rmqbench/internal/sweep": 7,

@@ -1,128 +1,94 @@
 package failover
 
 import (
+	"context"
 	"fmt"
-	"math"
-	"sync"
+	"time"
 
+	"rmq/bench/driver/wire"
+	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/ledger"
+	"rmq/internal/nextack"
+	"rmq/remoting"
 	"rmq/results"
 )
 
-// consumed are the messages that consumers have read, by the run id in their bodies.
-type consumed struct {
-	mu    sync.Mutex
-	byRun map[uint64]*ledger.Set
-}
-
-// take records a body that a consumer has read, unless it is damaged or of an unknown run. Safe for concurrent use.
-func (c *consumed) take(body []byte) {
-	id, n, err := ledger.Identify(body)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	s := c.byRun[id]
-	if s != nil && err == nil && n >= 0 {
-		s.Add(n)
+// audit records the fate of the messages, once the load has ended.
+func (e *clusterRun) audit(ctx context.Context, search ledger.Search) error {
+	books := &ledger.Books{Sent: e.sent}
+	for _, p := range e.producers {
+		books.Acked.Union(&p.books.Acked)
 	}
-}
-
-// readBack checks the messages that are read back from a node. The run id in a body selects its stream.
-type readBack struct {
-	ByRun map[uint64]*ledger.Reading
-	Gaps  *ledger.Reading // offsets that hold no message
-}
-
-// newReadBack prepares the check against the messages that the streams have sent and had acknowledged so far.
-func newReadBack(streams ...*stream) *readBack {
-	a := &readBack{
-		ByRun: map[uint64]*ledger.Reading{},
-		Gaps:  ledger.NewReading(&ledger.Books{}),
+	search.RunID = e.runID
+	found := search.Run(ctx, books)
+	if found.Err != nil && found.Holes+found.Expired == 0 {
+		return found.Err
 	}
-	for _, s := range streams {
-		b := &ledger.Books{Sent: s.Count()}
-		for n := range b.Sent {
-			if s.at(n).state.Load() == acked {
-				b.Acked.Add(n)
-			}
-		}
-		a.ByRun[s.RunID] = ledger.NewReading(b)
-	}
-	return a
+	e.divide(found)
+	return nil
 }
 
-// Body checks a message that was read back. Bodies of other runs are ignored.
-func (a *readBack) Body(offset int64, body []byte) {
-	id, n, err := ledger.Identify(body)
-	where := func() string {
-		return fmt.Sprintf("offset %d", offset)
+// readQueues reads the messages of the trials from the leader.
+func (e *clusterRun) readQueues(ctx context.Context, a *ledger.Auditor) error {
+	_, addr, err := e.t.Leader(ctx)
+	if err != nil {
+		return err
 	}
-	if r := a.ByRun[id]; r != nil && err != nil {
-		r.Damage(where(), err)
-	} else if r != nil {
-		r.Take(n, where)
-	}
+	return e.topics.EachQueue(ctx, addr, func(ctx context.Context, conn *remoting.Conn, q cluster.Queue) error {
+		return wire.ReadQueue(ctx, conn, q.Topic, q.ID, e.from[q.N], a.Queue(q.Topic, q.ID))
+	})
 }
 
-// Missing records an offset that should hold a message and does not.
-func (a *readBack) Missing(offset int64, err error) {
-	a.Gaps.Damage(fmt.Sprintf("offset %d", offset), err)
-}
-
-// audit records the fate of the messages, trial by trial. removed is the number of bytes of log that retention has
-// deleted since the load began. If it is not 0, missing messages count as expired, not lost, and the trials are void.
-func (e *clusterRun) audit(found *readBack, read *consumed, removed int64) {
+// divide assigns the findings to trials and clients. A trial has the messages that were due from its baseline to its end.
+func (e *clusterRun) divide(found ledger.Findings) {
 	f := e.r.f
-	// judge adds the messages from..to-1 of a stream to the counters of their fates.
-	judge := func(s *stream, from, to int64, lost, expired, gone, twice *int64) {
-		for n := from; n < to; n++ {
-			switch fate := found.ByRun[s.RunID].Fate(n); {
-			case fate == ledger.Twice:
-				*twice++
-			case fate == ledger.Lost && removed > 0:
-				*expired++
-			case fate == ledger.Lost:
-				*lost++
-			case fate == ledger.Absent && removed == 0 && read.byRun[s.RunID].Has(n):
-				// A consumer has read a message that the log no longer has.
-				*gone++
+	f.Damaged += found.Corrupted + found.Holes
+	for i, p := range e.producers {
+		n := int64(0)
+		// judge counts the fates of the next messages, up to end.
+		judge := func(end int64, lost, expired, gone, twice *int64) {
+			for ; n < end && p.Seq(n) < p.books.Sent; n++ {
+				switch fate := found.Reading.Fate(p.Seq(n)); {
+				case fate == ledger.Twice:
+					*twice++
+				case fate == ledger.Lost && found.Expired > 0:
+					*expired++
+				case found.Err != nil:
+				case fate == ledger.Lost:
+					*lost++
+				case fate == ledger.Absent && e.tail.has(p.Seq(n)):
+					*gone++
+				}
 			}
 		}
-	}
-
-	// A trial covers the messages due from beforeEvent before its event to its end. The others count as between trials.
-	for i, s := range e.streams {
-		done := int64(0)    // messages below it have been judged
-		ignored := int64(0) // duplicates between trials are not reported
-		between := func(from, to int64) {
-			judge(s, from, to, &f.LostBetween, &f.ExpiredBetween, &f.GoneBetween, &ignored)
+		between := func(end int64) {
+			judge(end, &f.LostBetween, &f.ExpiredBetween, &f.GoneBetween, new(int64))
 		}
 		for _, t := range e.trials {
-			struck, ended := e.span(t)
-			from := s.First(struck - int64(beforeEvent))
-			to := min(s.First(ended), s.Count())
-			between(done, from)
-			done = max(done, to)
+			between(p.DueFrom(t.At.Add(-nextack.Baseline)))
 			c := &t.Clients[i]
-			judge(s, from, to, &c.Lost, &c.Expired, &t.ReadAndGone, &c.Duplicated)
+			judge(p.DueFrom(endOf(t)), &c.Lost, &c.Expired, &t.ReadAndGone, &c.Duplicated)
 		}
-		between(done, s.Count())
-
-		reading := found.ByRun[s.RunID]
-		f.Damaged += reading.Damaged.Load() + reading.Phantom.Load()
+		between(p.books.Sent)
 	}
 
 	for _, t := range e.trials {
-		t.Audited = true
-		if removed > 0 {
-			t.Void = fmt.Sprintf("retention removed %s of log before it was read back",
-				results.FormatBytes(float64(removed)))
+		t.Audited = found.Expired > 0 || found.Err == nil || found.Missing == 0
+		if found.Expired > 0 {
+			t.Void = fmt.Sprintf("retention removed %d messages before they were read back", found.Expired)
 		}
 	}
-	f.Damaged += found.Gaps.Damaged.Load()
+	if found.Err != nil {
+		note := fmt.Sprintf("cluster %d: %v; %d acknowledged messages were not found", e.r.made, found.Err, found.Missing)
+		if found.Expired > 0 {
+			note += ": is the disk full, or was the broker's configuration changed?"
+		}
+		e.r.o.say("%s", note)
+		f.Notes = append(f.Notes, note)
+	}
 }
 
-// span returns when the event of a trial began and when the trial ended, on the run's clock.
-func (e *clusterRun) span(t *results.FailoverTrial) (struck, ended int64) {
-	struck = int64(t.At.Sub(e.began))
-	return struck, struck + int64(math.Round(t.AfterS*1e9))
+// endOf returns the time at which a trial ended.
+func endOf(t *results.FailoverTrial) time.Time {
+	return t.At.Add(time.Duration(t.AfterS * 1e9))
 }

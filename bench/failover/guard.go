@@ -33,6 +33,28 @@ func (e *clusterRun) take(ctx context.Context, bytes int64) bool {
 	return err == nil
 }
 
+// clientFunc implements [stream.Client].
+type clientFunc func(topic string, queue int32, body []byte, done func(error))
+
+func (f clientFunc) Send(topic string, queue int32, body []byte, done func(error)) {
+	f(topic, queue, body, done)
+}
+
+// guarded returns a client for a closed loop, which takes the room for each message.
+func (e *clusterRun) guarded(ctx context.Context, c Client) clientFunc {
+	return func(topic string, queue int32, body []byte, done func(error)) {
+		bytes := int64(len(body) + recordOverhead)
+		if !e.take(ctx, bytes) {
+			done(context.Cause(ctx))
+			return
+		}
+		c.Send(topic, queue, body, func(err error) {
+			e.guard.Done(bytes)
+			done(err)
+		})
+	}
+}
+
 // guardLoad takes the room for a scheduled load a second ahead, because a schedule must not wait for a frozen node.
 func (e *clusterRun) guardLoad(load *run.Group, perS float64) {
 	if e.guard == nil {

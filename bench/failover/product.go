@@ -2,11 +2,12 @@ package failover
 
 import (
 	"context"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"rmq/bench/driver/wire"
 	"rmq/client"
+	"rmq/internal/lab/ledger"
 )
 
 // product is this project's Go client with its defaults: it uses the NameServer, polls routes every 30 s and
@@ -54,78 +55,95 @@ func (p *product) Close() error {
 	return closeClient(p.c)
 }
 
-// tail is a group of consumers that follow all topics.
+// tail is a group of consumers that follow all topics. The zero value has none. Safe for concurrent use.
 type tail struct {
-	c    *client.Client
-	last atomic.Int64 // when the last message came
-	gap  atomic.Int64 // the longest time between two messages since takeGap
-	got  atomic.Int64 // messages received
+	c *client.Client
+
+	mu   sync.Mutex
+	last time.Time     // when the last message came
+	gap  time.Duration // the longest time between two messages since takeGap
+	got  int64         // messages received
+	seqs ledger.Set    // the numbers of those of the run
 }
 
-// newTail starts consumers at the end of all topics. They pass every body to take.
-func newTail(
-	ctx context.Context,
-	d wire.Driver,
-	nameServer string,
-	topics []string,
-	clock func() int64,
-	take func(body []byte),
-) (*tail, error) {
-	c, err := client.New(client.Options{
+// start starts the consumers at the end of all topics. close must follow, also after an error.
+func (t *tail) start(ctx context.Context, d wire.Driver, nameServer string, topics []string, runID uint64) (err error) {
+	t.c, err = client.New(client.Options{
 		NameServers:   nameServer,
 		TLS:           d.TLS,
 		Credentials:   d.Credentials,
 		RouteInterval: time.Second,
 	})
 	if err != nil {
-		return nil, err
+		return err
 	}
-
-	t := &tail{c: c}
-	p, err := c.NewPushConsumer(client.PushConsumerOptions{
+	p, err := t.c.NewPushConsumer(client.PushConsumerOptions{
 		Group:       "rmqbench-failover-tail",
 		From:        client.FromLast,
 		BatchSize:   32,
 		Concurrency: 2,
 		ErrorDelay:  50 * time.Millisecond,
 		Handler: func(_ context.Context, ms []*client.MessageExt) error {
-			now := clock()
-			if before := t.last.Swap(now); before > 0 {
-				// Handlers run concurrently, so raise the maximum with compare-and-swap.
-				for {
-					longest := t.gap.Load()
-					if now-before <= longest || t.gap.CompareAndSwap(longest, now-before) {
-						break
-					}
-				}
-			}
-			t.got.Add(int64(len(ms)))
-			for _, m := range ms {
-				take(m.Body)
-			}
+			t.take(ms, runID)
 			return nil
 		},
 	})
 	for i := 0; i < len(topics) && err == nil; i++ {
 		err = p.Subscribe(topics[i], client.Expression{})
 	}
-	if err == nil {
-		err = p.Start(ctx)
-	}
 	if err != nil {
-		_ = c.Close(ctx) // the first error is the one to report
-		return nil, err
+		return err
 	}
-	return t, nil
+	return p.Start(ctx)
+}
+
+func (t *tail) take(ms []*client.MessageExt, runID uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.gap = t.gapLocked()
+	t.last = time.Now()
+	t.got += int64(len(ms))
+	for _, m := range ms {
+		if seq, err := ledger.ParsePayload(m.Body, runID); err == nil && seq >= 0 {
+			t.seqs.Add(seq)
+		}
+	}
+}
+
+func (t *tail) gapLocked() time.Duration {
+	if t.last.IsZero() {
+		return 0
+	}
+	return max(t.gap, time.Since(t.last))
 }
 
 // takeGap returns the longest silence since the last call, including one that has not ended.
-func (t *tail) takeGap(now int64) int64 {
-	gap := t.gap.Swap(0)
-	if last := t.last.Load(); last > 0 {
-		gap = max(gap, now-last)
-	}
+func (t *tail) takeGap() time.Duration {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	gap := t.gapLocked()
+	t.gap = 0
 	return gap
+}
+
+func (t *tail) count() int64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.got
+}
+
+// has reports whether a consumer has received a message.
+func (t *tail) has(seq int64) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.seqs.Has(seq)
+}
+
+func (t *tail) close() error {
+	if t.c == nil {
+		return nil
+	}
+	return closeClient(t.c)
 }
 
 // closeClient closes a client with its producers and consumers.

@@ -7,9 +7,11 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmq/bench/driver/wire"
+	"rmq/client"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/run"
 	"rmq/remoting"
@@ -18,6 +20,14 @@ import (
 
 // errGivenUp ends a message that was not acknowledged in time.
 var errGivenUp = errors.New("not acknowledged in time")
+
+// errStatus is wrapped in the error of a message that a client reports as stored, but less safely than promised.
+var errStatus = errors.New("stored, and its safety is unknown")
+
+// unknownOutcome reports whether err leaves the fate of a message open after all retries of the client.
+func unknownOutcome(err error) bool {
+	return errors.As(err, new(*client.UnknownOutcomeError)) || errors.Is(err, errStatus)
+}
 
 // redirect is a client that searches for another node when its current one fails. It implements [Client].
 //
@@ -34,6 +44,8 @@ type redirect struct {
 	trouble chan struct{} // wakes look
 	probing sync.Map      // addresses with a try in flight
 
+	rejection atomic.Pointer[error] // errGivenUp, with the last reason that a node has given
+
 	mu        sync.Mutex
 	conn      *remoting.Conn // to the current node; nil during a search
 	lastHeard time.Time
@@ -47,14 +59,21 @@ const watchEvery = 10 * time.Millisecond // between two checks for stalls and ti
 type policy struct {
 	stall time.Duration // of silence at its current node
 	try   time.Duration // of silence during a search
-	stays bool          // a flush that times out leaves the outcome of its message unknown, and is no reason to leave
+	// stays has the responses that leave the outcome of their message unknown, and are no reason to leave.
+	stays []protocol.ResponseCode
 }
 
 var (
 	eager = policy{stall: 100 * time.Millisecond, try: time.Second}
 	// patient is for slow disks, and follows Apache's clients. An eager client would send everything again and again
 	// to a node that is merely slow, and hang up before each response.
-	patient = policy{stall: 3 * time.Second, try: 3 * time.Second, stays: true}
+	patient = policy{stall: 3 * time.Second, try: 3 * time.Second, stays: []protocol.ResponseCode{
+		protocol.ResponseFlushDiskTimeout, protocol.ResponseFlushSlaveTimeout,
+	}}
+	// flooding is for closed loops, which overload the cluster on purpose.
+	flooding = policy{stall: floodTimeout, try: floodTimeout, stays: slices.Concat(patient.stays, []protocol.ResponseCode{
+		protocol.ResponseSlaveNotAvailable, protocol.ResponseSystemBusy,
+	})}
 )
 
 // sent is one message of a redirect.
@@ -94,6 +113,7 @@ func newRedirect(
 		trouble: make(chan struct{}, 1),
 		open:    map[*sent]struct{}{},
 	}
+	r.rejection.Store(&errGivenUp)
 	r.g.Go("look", r.look)
 	r.g.Go("watch", r.watch)
 	return r, nil
@@ -147,9 +167,10 @@ func (r *redirect) finish(m *sent, c *remoting.Call) bool {
 	switch code := protocol.ResponseCode(c.Response.Code); {
 	case code == protocol.ResponseSuccess:
 		r.end(m, nil)
-	case r.policy.stays && (code == protocol.ResponseFlushDiskTimeout || code == protocol.ResponseFlushSlaveTimeout):
+	case slices.Contains(r.policy.stays, code):
 		r.end(m, fmt.Errorf("%v: %w", code, errStatus))
 	default:
+		r.rejection.Store(new(fmt.Errorf("%w; last rejection: %w", errGivenUp, c.Response.Err())))
 		return false
 	}
 	return true
@@ -215,7 +236,7 @@ func (r *redirect) watch(ctx context.Context) error {
 
 		// end and leave take r.mu themselves.
 		for _, m := range late {
-			r.end(m, errGivenUp)
+			r.end(m, *r.rejection.Load())
 		}
 		if silent && conn != nil {
 			r.leave(conn)
@@ -301,6 +322,7 @@ func (r *redirect) settle(conn *remoting.Conn) {
 		return
 	}
 	r.conn = conn
+	r.rejection.Store(&errGivenUp)
 	all := slices.Collect(maps.Keys(r.open))
 	r.mu.Unlock()
 	for _, m := range all {

@@ -161,7 +161,7 @@ func (cl *loaded) count(c *bench.Counters) {
 		c.AddProcess(pid)
 	}
 	if s := cl.bucket.server; s != nil {
-		// The bucket stands for other machines, so it is neither the broker's cost nor a disturbance.
+		// The bucket represents other machines, so it is neither the broker's cost nor a disturbance.
 		var used bench.Counters
 		used.AddProcess(s.PID())
 		c.ClientNanos = used.CPUNanos

@@ -97,7 +97,7 @@ func (cl *loaded) findLeaders(ctx context.Context) (leaders []*Node, _ error) {
 }
 
 // countMore adds the further masters to the counters of the first. The result describes one set that has the sum of
-// the logs: node i stands for node i of every set.
+// the logs: node i represents node i of every set.
 func (s *session) countMore(sum *bench.Counters) {
 	for i, set := range s.cluster.more {
 		before := *sum

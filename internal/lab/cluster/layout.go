@@ -14,7 +14,7 @@ import (
 
 const loopback = "127.0.0.1"
 
-// spot is where a broker listens.
+// spot holds the place at which a broker listens.
 type spot struct {
 	host           string
 	broker, member int // ports

@@ -11,6 +11,8 @@ const (
 	Embedded   = "embedded"
 	Wire       = "wire"
 	Ours       = "ours"
+	OursJava   = "ours-java"
+	OursGRPC   = "ours-grpc"
 	GRPC       = "grpc"
 	Null       = "null"
 	NullServer = "null-server"
@@ -56,8 +58,8 @@ var systems = []System{
 	{Name: Embedded, label: "embedded driver", Traits: RMQ | InProcess},
 	{Name: Wire, label: "rmq, raw requests", Traits: RMQ | NameServer | Remoting | Pops | RawRequests},
 	{Name: Ours, label: "rmq", Traits: RMQ | NameServer | Remoting | Pops},
-	{Name: "ours-java", label: "rmq, Java client", Traits: RMQ | PicksQueues | NoSegments},
-	{Name: "ours-grpc", label: "rmq, Java gRPC client", Traits: RMQ | PicksQueues | NoSegments},
+	{Name: OursJava, label: "rmq, Java client", Traits: RMQ | PicksQueues | NoSegments},
+	{Name: OursGRPC, label: "rmq, Java gRPC client", Traits: RMQ | PicksQueues | NoSegments},
 	{Name: GRPC, label: "gRPC", Traits: RMQ | NameServer | Pops | PicksQueues},
 	{Name: Null, label: "null driver", Colour: 6, Traits: Discards | InProcess},
 	{Name: NullServer, label: "null server", Colour: 6, Traits: Discards | Remoting | RawRequests},

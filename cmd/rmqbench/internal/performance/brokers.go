@@ -16,8 +16,8 @@ import (
 // The drivers of rmq that have the same client as a rival's. Each has a table of its own.
 const (
 	ours     = factor.Ours
-	oursJava = "ours-java"
-	oursGRPC = "ours-grpc"
+	oursJava = factor.OursJava
+	oursGRPC = factor.OursGRPC
 )
 
 // subject names the figure and the load.

@@ -56,11 +56,12 @@ func (r *Report) fill(w io.Writer, name string) error {
 		"table":   rows.under,
 		"tables":  r.fullTables,
 
-		"modeRows":   r.modeRows,
-		"writeRows":  r.writeRows,
-		"readRows":   r.readRows,
-		"logRows":    r.logRows,
-		"manyTopics": r.manyTopics,
+		"modeRows":    r.modeRows,
+		"waitingRows": r.waitingRows,
+		"writeRows":   r.writeRows,
+		"readRows":    r.readRows,
+		"logRows":     r.logRows,
+		"manyTopics":  r.manyTopics,
 
 		"headlineRows":  r.headlineRows,
 		"repeatRows":    r.repeatRows,

@@ -34,6 +34,7 @@ const (
 	mainCommand = "main"
 	durability  = "durability"
 
+	modesWaiting   = "modes-waiting" // in archives up to 0.6; the step durability has that load
 	modesLink      = "modes-link"
 	modesStreaming = "modes-streaming"
 
@@ -59,7 +60,7 @@ const (
 var (
 	// Archives up to 0.6 have these runs, with several rivals each, in place of pieces.
 	olderPieces   = []string{"java", "brokers", "brokers-durable", "batching"}
-	ownRuns       = []string{mainCommand, durability, "modes-waiting", modesLink, modesStreaming, manyTopics, steady, engine, reads}
+	ownRuns       = []string{mainCommand, durability, modesWaiting, modesLink, modesStreaming, manyTopics, steady, engine, reads}
 	failoverSteps = []string{failoverRaft, failoverSlave}
 	cutSteps      = []string{cutAsync, cutSync, cutGroup}
 )

@@ -152,18 +152,19 @@ func (e *clusterRun) stopLoad() error {
 	return err
 }
 
-// flood keeps so many messages in flight as the first client, until it has enough acknowledgements, and returns their
-// number. It pauses while hold returns true.
-func (e *clusterRun) flood(ctx context.Context, inFlight, sizeBytes int, enough, hold func(acks int64) bool) (acks int64, err error) {
+// flood keeps so many messages in flight as the first client, until it has enough acknowledgements.
+// It pauses while hold returns true.
+func (e *clusterRun) flood(ctx context.Context, inFlight, sizeBytes int, enough, hold func(acks int64) bool) error {
 	p, err := e.newProducer(ctx, 0, flooding, floodTimeout)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	p.Client = e.guarded(ctx, p.client)
 	p.Window = inFlight
 	p.SizeBytes = sizeBytes
 	p.Hold = func() bool { return hold(p.Progress().Acks) }
 
+	var acks int64
 	load := run.New(ctx, "failover/flood")
 	load.Go(p.name, p.run)
 	err = repeat.UntilStalled(ctx, patience, 5*time.Millisecond, func() error {
@@ -180,7 +181,7 @@ func (e *clusterRun) flood(ctx context.Context, inFlight, sizeBytes int, enough,
 	if failure := p.Progress().Failure; err != nil && failure != nil && ctx.Err() == nil {
 		err = fmt.Errorf("%w: %w", err, failure)
 	}
-	return acks, err
+	return err
 }
 
 // fill writes Options.Log bytes of log before the first trial.
@@ -191,8 +192,7 @@ func (e *clusterRun) fill(ctx context.Context) error {
 	}
 	e.r.o.say("writing %s of log", results.FormatSize(e.r.o.Log))
 	full := func(acks int64) bool { return acks*size >= e.r.o.Log }
-	_, err := e.flood(ctx, inFlight, size, full, full)
-	return err
+	return e.flood(ctx, inFlight, size, full, full)
 }
 
 // calibrate sets the load of the run and divides it among the clients.
@@ -239,7 +239,7 @@ func (e *clusterRun) most(ctx context.Context) (perS float64, err error) {
 		unread := acks + beside() - (e.tail.count() - consumed)
 		return o.Tail && unread > window
 	}
-	_, err = e.flood(ctx, inFlight, o.Size, over, outruns)
+	err = e.flood(ctx, inFlight, o.Size, over, outruns)
 	if err = errors.Join(err, e.stopLoad()); err != nil {
 		return 0, err
 	}

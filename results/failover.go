@@ -179,7 +179,14 @@ type FailoverClientTrial struct {
 }
 
 // FailoverSample is one message of a client, times in ns since the event.
-type FailoverSample = nextack.Send
+type FailoverSample struct {
+	Due    int64
+	Sent   int64
+	Done   int64 // when it got its response; math.MaxInt64: never
+	Failed bool  // it was not acknowledged
+	// Unknown marks a message without an acknowledgement that may be stored all the same.
+	Unknown bool
+}
 
 // Lengths of time in the analysis of a trial, in ns.
 const (

@@ -190,7 +190,10 @@ func (e *clusterRun) awaitResponses(ctx context.Context, due time.Time) {
 func (e *clusterRun) book(t *results.FailoverTrial, after time.Duration) {
 	late := int64(0)
 	for i, p := range e.producers {
-		samples := p.Around(t.At, after)
+		var samples []results.FailoverSample
+		for _, send := range p.Around(t.At, after) {
+			samples = append(samples, send)
+		}
 		own := results.FailoverLate(samples)
 		if i == 0 {
 			late = own

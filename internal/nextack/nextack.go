@@ -31,21 +31,22 @@ const (
 	Never = math.MaxInt64
 )
 
-// Send is one message of a client. Its times are in ns since the fault.
-type Send struct {
-	Due    int64
-	Sent   int64
-	Done   int64 // when it got its response; math.MaxInt64: never
-	Failed bool  // it was not acknowledged
-	// Unknown marks a message without an acknowledgement that may be stored all the same.
-	Unknown bool
+// Send is one message of a client, with the fields of results.FailoverSample. That package imports this one.
+type Send = struct {
+	Due, Sent, Done int64
+	Failed, Unknown bool
 }
 
 // After returns the end of the outage in ns since the fault, or Never if it lasted until the observation ended.
 //
 // A silence is put down to the fault if it is longer than late, or than any in the baseline. Without such a silence,
 // the outage ends with the first acknowledgement of a message that was sent after the fault.
-func After(sends []Send, until, late int64) int64 {
+func After[S ~Send](samples []S, until, late int64) int64 {
+	sends := make([]Send, len(samples))
+	for i, s := range samples {
+		sends[i] = Send(s)
+	}
+
 	var longest silence
 	usual := int64(Never)
 	for _, s := range silences(sends, until) {
@@ -77,16 +78,16 @@ type silence struct {
 	end           int64 // an acknowledgement, or Never
 }
 
-// silences returns the silence before each acknowledgement and the one after the last, oldest first.
+// silences returns the silence before each acknowledgement and the one after the last, oldest first. It sorts sends.
 func silences(sends []Send, until int64) (all []silence) {
-	byDone := slices.SortedFunc(slices.Values(sends), func(a, b Send) int { return cmp.Compare(a.Done, b.Done) })
+	slices.SortFunc(sends, func(a, b Send) int { return cmp.Compare(a.Done, b.Done) })
 	end := int64(Never)
 	waiting := int64(Never) // the first due time of the messages with a later response
 	add := func(lastAck int64) {
 		begin := max(lastAck, waiting)
 		all = append(all, silence{begin: begin, length: min(end, until) - begin, end: end})
 	}
-	for _, s := range slices.Backward(byDone) {
+	for _, s := range slices.Backward(sends) {
 		if !s.Failed && s.Done <= until {
 			add(s.Done)
 			end = s.Done

@@ -133,7 +133,7 @@ report-peers: build
 	@for p in $(sort $(filter-out ours,$(call words_of,$(SYSTEMS) $(CUT_SYSTEMS) $(if $(filter engine,$(SECTIONS)),$(LOGS)))) \
 		$(filter rocketmq-grpc,$(RIVALS))); do [ -e $(PEERS_DIR)/$$p ] || $(MAKE) peer-$$p || echo "make report: $$p is left out"; done
 	@[ -x $(REPORT_DIR)/bin/rmqbench ] || { new=$(REPORT_DIR)/bin.new; rm -rf $$new && mkdir -p $$new && \
-		cp $(BIN)/rmqbench $(BIN)/programs/* $$new && ln -s $(PEERS_DIR) $$new/peers && mv $$new $(REPORT_DIR)/bin; }
+		cp $(BIN)/programs/* $$new && ln -s $(PEERS_DIR) $$new/peers && mv $$new $(REPORT_DIR)/bin; }
 
 report-pieces: $(PIECES:%=report-%)
 report-brokers $(IN_BROKERS:%=report-%): report-modes $(patsubst %,report-%,$(filter-out vs-rocketmq-java.% vs-rocketmq-grpc.%,$(PIECES)))

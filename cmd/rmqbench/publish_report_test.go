@@ -263,7 +263,7 @@ func TestArchiveKeepsSettings(t *testing.T) {
 	root := publishReport(t, dir, emptyOverview)
 	next := filepath.Join(t.TempDir(), "report")
 	require.NoError(t, os.MkdirAll(next+"-bin/programs", 0o755))
-	for _, name := range []string{"rmqbench", "programs/mqbroker"} {
+	for _, name := range []string{"rmqbench", "programs/rmqbench", "programs/mqbroker"} {
 		require.NoError(t, os.WriteFile(next+"-bin/"+name, nil, 0o755))
 	}
 	runMake(t, "-s", "-o", "build", "report-peers", "SYSTEMS=ours", "LOGS=", "BIN="+next+"-bin", "REPORT_DIR="+next,

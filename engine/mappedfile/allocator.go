@@ -387,6 +387,9 @@ func (a *Allocator) newDraft(start int64, reserve func(draft) error) (d draft, e
 		return d, err
 	}
 	d.path = pathOf(o.Making, start)
+	if a.cannotFit() {
+		return d, fileErr("allocate", d.path, syscall.ENOSPC)
+	}
 	if d.File, err = o.FS.OpenFile(d.path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644); err != nil {
 		return d, err
 	}
@@ -397,6 +400,16 @@ func (a *Allocator) newDraft(start int64, reserve func(draft) error) (d draft, e
 		err = errors.Join(err, a.discard(d))
 	}
 	return d, err
+}
+
+// cannotFit reports whether the disk is known to lack the space for a file. A reservation that fails takes every free block
+// until it is undone, and a write of metadata at that moment would fail too.
+func (a *Allocator) cannotFit() bool {
+	u, err := a.q.o.FS.Usage(a.q.o.Making)
+	if os.Geteuid() == 0 {
+		u.Avail = u.Free
+	}
+	return err == nil && u.Total > 0 && u.Avail < a.q.o.FileBytes
 }
 
 func (a *Allocator) discard(d draft) error {

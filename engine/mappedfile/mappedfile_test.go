@@ -5,6 +5,7 @@ import (
 	"context"
 	"os"
 	"path"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -152,6 +153,29 @@ func TestDiskFull(t *testing.T) {
 	require.NoError(t, a.Await(t.Context(), 0, false), "the next try succeeds")
 	require.NoError(t, <-heard)
 	require.NoError(t, a.Err())
+}
+
+// Proves that a file which cannot fit is not attempted, since the attempt would take the space of smaller files.
+func TestNoReservationWithoutSpace(t *testing.T) {
+	heap := vfstest.NewHeap()
+	heap.SetCapacity(fileBytes - 1)
+	faulty := vfstest.NewFaulty(heap)
+	var attempts atomic.Int32
+	faulty.Before(func(c vfstest.Call) {
+		if c.Op == vfs.OpAllocate {
+			attempts.Add(1)
+		}
+	})
+	q := openQueue(t, faulty, "/s", nil)
+	defer q.Close()
+	a := allocate(t, q, AllocatorOptions{})
+	var space *SpaceError
+	require.ErrorAs(t, a.Await(t.Context(), 0, true), &space)
+	require.Equal(t, int64(fileBytes-1), space.Have)
+	require.Zero(t, attempts.Load())
+
+	heap.SetCapacity(fileBytes)
+	require.NoError(t, a.Await(t.Context(), 0, false))
 }
 
 // TestAwaitEnds proves that a wait for a file, with no deadline, ends when the allocator ends instead of making it.

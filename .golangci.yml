@@ -109,6 +109,8 @@ linters:
       forbid:
         - pattern: ^fmt\.Print.*$
           msg: only commands print
+        - pattern: ^(require|assert)\.Neverf?$
+          msg: its last poll outlives the call; use labtest.Never
     errcheck:
       # A message that standard output or error does not take has nowhere else to go.
       exclude-functions: [fmt.Fprint, fmt.Fprintf, fmt.Fprintln]

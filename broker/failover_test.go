@@ -12,6 +12,7 @@ import (
 
 	"rmq/internal/certs/certtest"
 	"rmq/internal/health"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/witness"
 	"rmq/namesrv"
 	"rmq/remoting/protocol"
@@ -155,7 +156,7 @@ func TestFailoverKeepsAccessControl(t *testing.T) {
 	s.stop(slave)
 	open = s.start(slave)
 	awaitRole(t, open, true)
-	require.Never(t, func() bool { return open.reconfig.Unfit() == nil }, 200*time.Millisecond, 5*time.Millisecond)
+	labtest.Never(t, 200*time.Millisecond, "it is fit to lead", func() bool { return open.reconfig.Unfit() == nil })
 }
 
 // Proves that a broker claims over TLS, and that a name server with another node secret is no witness and hides no other.

@@ -181,7 +181,7 @@ func plantBadLink(t *testing.T, kind health.Kind) {
 	}
 	awaitInSync(t, b, 2)
 	// Meanwhile the member measures its link while that is sound.
-	require.Never(t, func() bool { return has(b, kind) }, 5*time.Second, 100*time.Millisecond)
+	labtest.Never(t, 5*time.Second, "a sound link is reported", func() bool { return has(b, kind) })
 
 	link.on.Store(true)
 	connect(t, b).sendUntil("the link is reported", func() bool { return has(b, kind) })

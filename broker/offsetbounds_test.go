@@ -122,7 +122,7 @@ func TestBoundsOutliveLeader(t *testing.T) {
 			first := o.members[0].node
 			o.hub.failSaves(errors.New("a transfer is in progress"))
 			o.hub.elect("n0", first.Advertised())
-			require.Never(o, first.Leads, 50*time.Millisecond, time.Millisecond)
+			labtest.Never(o, 50*time.Millisecond, "it leads", first.Leads)
 			o.hub.failSaves(nil)
 			awaitRole(o.T, o.members[0], true)
 			o.send(0, refilledEnd-survivingEnd)

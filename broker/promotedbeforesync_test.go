@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -41,7 +42,7 @@ func TestPromotedBeforeSync(t *testing.T) {
 	awaitRole(t, slave, true)
 	end := slave.node.Store.Stats().Appended
 	require.Greater(t, end, slave.node.Store.Max())
-	require.Never(t, func() bool { return slave.node.Store.Stats().Appended > end }, 500*time.Millisecond, time.Millisecond, "something is delivered")
+	labtest.Never(t, 500*time.Millisecond, "something is delivered", func() bool { return slave.node.Store.Stats().Appended > end })
 
 	gate.Open()
 	require.Eventually(t, func() bool { return slave.node.Store.Max() >= end && slave.node.Standstill() == nil }, eventually, time.Millisecond)

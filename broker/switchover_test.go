@@ -12,6 +12,7 @@ import (
 	"rmq/broker/internal/brokertest"
 	"rmq/broker/internal/clients"
 	"rmq/broker/pop"
+	"rmq/internal/lab/labtest"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -121,7 +122,7 @@ func TestOutcomesAndPopsFollowHandOver(t *testing.T) {
 	ends := make(chan *protocol.Command, 1)
 	require.NoError(t, old.yield(func() error {
 		brokertest.Spawn(t, func() { ends <- p.call(ended(t, open, message.FlagCommit)) })
-		require.Never(t, func() bool { return len(ends) > 0 }, 50*time.Millisecond, time.Millisecond)
+		labtest.Never(t, 50*time.Millisecond, "the commit has a response", func() bool { return len(ends) > 0 })
 		switchOver(t, old, next)
 		return nil
 	}))
@@ -146,7 +147,7 @@ func TestAckWaitsForHandOver(t *testing.T) {
 	acks := make(chan protocol.ResponseCode, 1)
 	require.NoError(t, old.yieldHolding(func() error {
 		brokertest.Spawn(t, func() { acks <- p.ack("G", "T", got[0]) })
-		require.Never(t, func() bool { return len(acks) > 0 }, 50*time.Millisecond, time.Millisecond)
+		labtest.Never(t, 50*time.Millisecond, "the acknowledgement has a response", func() bool { return len(acks) > 0 })
 		switchOver(t, old, next)
 		return nil
 	}))

@@ -20,6 +20,7 @@ import (
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/tables"
 	"rmq/broker/tablelog"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
@@ -363,7 +364,7 @@ func TestYieldRests(t *testing.T) {
 		require.Contains(t, string(b.tables.Table(delay.DelayOffsetName).Kept()), `"1": 1`)
 		p.send("T", 0, "after", "DELAY", "1")
 		p.dispatched()
-		require.Never(t, func() bool { return b.delay.Schedule.Progress()[1][0] > 1 }, 1200*time.Millisecond, 10*time.Millisecond)
+		labtest.Never(t, 1200*time.Millisecond, "the second message is delivered", func() bool { return b.delay.Schedule.Progress()[1][0] > 1 })
 		return refused
 	})
 	require.ErrorIs(t, err, refused)

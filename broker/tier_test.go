@@ -605,7 +605,7 @@ func TestTierNodeWithoutKeys(t *testing.T) {
 	for range 60 {
 		master.send("Padding", 0, strings.Repeat(".", 8000))
 	}
-	require.Never(t, func() bool { return slave.b.node.Store.Min() > end }, 500*time.Millisecond, 10*time.Millisecond)
+	labtest.Never(t, 500*time.Millisecond, "the slave deletes what the bucket lacks", func() bool { return slave.b.node.Store.Min() > end })
 }
 
 // Proves that each node of a raft group repairs its log from the bucket when all three have the same page corrupt.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs/vfstest"
 	"rmq/replication"
 )
@@ -97,7 +98,7 @@ func TestFounding(t *testing.T) {
 			claims := w.claims.Load()
 			first.start()
 			eventually(t, func() bool { return w.claims.Load() > claims }, "it asks for the right")
-			require.Never(t, func() bool { return first.s.Role() == replication.Leader }, 300*time.Millisecond, 10*time.Millisecond)
+			labtest.Never(t, 300*time.Millisecond, "it leads", func() bool { return first.s.Role() == replication.Leader })
 		})
 	}
 }

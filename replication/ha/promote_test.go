@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/replication"
@@ -453,7 +454,7 @@ func TestDemotedWhileWriting(t *testing.T) {
 	_, err := s.s.Promote(t.Context(), true)
 	require.NoError(t, err)
 	eventually(t, func() bool { return m.s.Role() == replication.Follower }, "it has heard of the new master")
-	require.Never(t, func() bool { return len(s.s.transfer.peers()) > 0 }, 200*time.Millisecond, time.Millisecond, "it follows before it knows its own log")
+	labtest.Never(t, 200*time.Millisecond, "it follows before it knows its own log", func() bool { return len(s.s.transfer.peers()) > 0 })
 	gate.Open()
 	<-late // what became of it is not known
 	inSync(t, s, 1)

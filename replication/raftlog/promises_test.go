@@ -93,9 +93,9 @@ func TestAmnesiaOutlivesRestarts(t *testing.T) {
 			require.True(t, c.start(cut).self.Forgetful())
 			// The member that was away and the one that has forgotten are two of three. They must not elect a leader.
 			c.start(away)
-			require.Never(t, func() bool {
+			labtest.Never(t, 3*steady, "one of them leads", func() bool {
 				return c.node(cut).Status().Role == replication.Leader || c.node(away).Status().Role == replication.Leader
-			}, 3*steady, 10*time.Millisecond)
+			})
 			c.start(lead)
 			c.caughtUp()
 			require.Greater(t, c.high(c.leader(), "t", 0), acked.QueueOffset)
@@ -178,7 +178,7 @@ func TestNoVoteAfterPowerCut(t *testing.T) {
 		require.Eventually(t, func() bool { return n.net.Self() == id && n.members.HasSelf() && !n.self.Forgetful() }, patience, time.Millisecond)
 		c.send("t", 0, "after a power cut")
 		c.caughtUp()
-		require.Never(t, n.mayVote, 20*n.o.times.Review, time.Millisecond)
+		labtest.Never(t, 20*n.o.times.Review, "it may vote", n.mayVote)
 	}
 	c.addMember("n3", false)
 	c.losePower("n3", 1)

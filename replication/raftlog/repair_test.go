@@ -588,7 +588,7 @@ func TestCorruptLeaderHandsOver(t *testing.T) {
 		require.Eventually(t, func() bool { return c.leader() == second }, patience, time.Millisecond)
 	}
 	term := second.Status().Epoch
-	require.Never(t, func() bool { return second.Status().Epoch != term }, 10*second.o.times.Review, time.Millisecond)
+	labtest.Never(t, 10*second.o.times.Review, "the term changes", func() bool { return second.Status().Epoch != term })
 }
 
 // other is a node that is not n.

@@ -60,6 +60,18 @@ func Eventually(t testing.TB, patience time.Duration, what string, ok func() boo
 	}
 }
 
+// Never ends the test if bad is true at any poll during span. Unlike testify's, it polls on the goroutine of the test, so no
+// poll runs beside what the test does next.
+func Never(t testing.TB, span time.Duration, what string, bad func() bool) {
+	t.Helper()
+	for began := time.Now(); !bad(); time.Sleep(max(span/100, time.Millisecond)) {
+		if time.Since(began) > span {
+			return
+		}
+	}
+	t.Fatalf("within %v: %s", span, what)
+}
+
 // Allocates runs f many times and ends the test if a run costs more than most allocations. Allocations of other
 // goroutines count too, and a garbage collection empties pools, so it takes the lowest count of several attempts.
 func Allocates(t testing.TB, most float64, runs int, f func()) {

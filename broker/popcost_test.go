@@ -50,6 +50,26 @@ func TestPopIsWoken(t *testing.T) {
 	require.Equal(t, "2", (<-next)[0].body)
 }
 
+// Proves that a pop which leaves messages behind wakes the next one. A sweep wakes only the first.
+func TestPopWakesNext(t *testing.T) {
+	t.Parallel()
+	var ahead atomic.Int64
+	p := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir()), Clock: func() time.Time {
+		return time.Now().Add(time.Duration(ahead.Load()))
+	}}))
+	p.send("t", 0, "0")
+	p.send("t", 0, "1")
+	p.dispatched()
+	require.Len(t, p.pop(popRequest("g", "t", time.Hour, 0)), 2)
+
+	first := p.heldPop(t, "maxMsgNums=1")
+	second := p.heldPop(t, "maxMsgNums=1")
+	ahead.Store(int64(2 * time.Hour))
+	require.Len(t, <-first, 1)
+	require.Zero(t, p.heldPops())
+	require.Len(t, <-second, 1)
+}
+
 // Proves that more pops and acknowledgements than there are workers share a write, and that none is answered before it.
 func TestPopsShareWrites(t *testing.T) {
 	t.Parallel()

@@ -70,3 +70,29 @@ func TestPipeEndsWaits(t *testing.T) {
 		require.False(t, server.tryWrite(one))
 	})
 }
+
+// Proves that only one goroutine at a time does the work of a reader, and that no writer passes unread bytes.
+func TestPipeLendsReader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		client, server := newPipe(nil)
+		reader := &Conn{}
+		require.Nil(t, client.borrowReader(), "the reader is busy")
+		woken := make(chan struct{}, 1)
+		go func() {
+			server.await(reader)
+			woken <- struct{}{}
+		}()
+		synctest.Wait()
+		require.Same(t, reader, client.borrowReader())
+		require.Nil(t, client.borrowReader(), "it is lent")
+
+		require.True(t, client.tryWrite([]byte("x")))
+		synctest.Wait()
+		require.Empty(t, woken)
+
+		client.out.borrowed = false // as returnReader, before the reader has run
+		require.Nil(t, client.borrowReader(), "bytes are unread")
+		client.returnReader()
+		<-woken
+	})
+}

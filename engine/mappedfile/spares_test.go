@@ -80,6 +80,13 @@ func TestSpares(t *testing.T) {
 		l.fill(t, 3)
 		require.Zero(t, l.fill(t, 5))
 
+		// After a short one, old and new spares would have the same names, and two files would share their blocks.
+		l.end.Add(-fileBytes)
+		require.NoError(t, l.q.RetireFrom(l.end.Load()))
+		l.a.Restart(l.end.Load())
+		l.fill(t, 3)
+		require.Zero(t, l.fill(t, 5))
+
 		l.close()
 		left, err := l.heap.ReadDir("/s/making")
 		require.NoError(t, err)

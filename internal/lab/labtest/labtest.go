@@ -64,7 +64,7 @@ func Eventually(t testing.TB, patience time.Duration, what string, ok func() boo
 // poll runs beside what the test does next.
 func Never(t testing.TB, span time.Duration, what string, bad func() bool) {
 	t.Helper()
-	for began := time.Now(); !bad(); time.Sleep(max(span/100, time.Millisecond)) {
+	for began := time.Now(); !bad(); time.Sleep(time.Millisecond) {
 		if time.Since(began) > span {
 			return
 		}

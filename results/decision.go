@@ -184,6 +184,10 @@ func (m *Manifest) ToolOf(c Cell) *Referee {
 	return s.Referee
 }
 
+// alsoAgainstRivals has a second metric for a deciding one. A few stalls decide the p99 of a round, and a system can spare
+// a low-rate producer by slowing the bulk job down.
+var alsoAgainstRivals = map[string]string{"p99": "p50", MetricNeighbourP99: "tput"}
+
 // Decisions returns the verdicts of the run, from its summary: on the cells that differ in one factor, and on rmq, as
 // side B, against each rival. A cell that is broken, or did not sustain its fixed rate, has none.
 func (r *Run) Decisions(s *Summary) []Decision {
@@ -209,8 +213,7 @@ func (r *Run) Decisions(s *Summary) []Decision {
 				d.A = sideName(from, varying, d.Tool)
 				d.B = sideName(to, varying, "")
 				d.Factor = step.factor
-				// A few stalls decide the p99 of a round, so rivals are judged by the median too.
-				d.Asked = asked && (i == 0 || name == "p50" && shared[0] == "p99" && areRivals(from, to))
+				d.Asked = asked && (i == 0 || areRivals(from, to) && name == alsoAgainstRivals[shared[0]])
 				if d.Rounds > 0 {
 					all = append(all, d)
 				}

@@ -54,6 +54,35 @@ func TestVerdictsFile(t *testing.T) {
 	}, got)
 }
 
+// Proves that each figure in which rmq is ranked against a rival gets rounds until it is decided.
+func TestAskedOfRivals(t *testing.T) {
+	for _, c := range []struct {
+		rate, neighbour, other string
+		want                   []string
+	}{
+		{"max", "", "kafka", []string{"throughput"}},
+		{"1000", "", "kafka", []string{"p99", "p50"}},
+		{"1000", "", "wire", []string{"p99"}},
+		{"max", "1000", "kafka", []string{results.MetricNeighbourP99, "throughput"}},
+		{"max", "1000", "wire", []string{results.MetricNeighbourP99}},
+	} {
+		cells := sidesOf(c.rate, "ours", c.other)
+		for i := range cells {
+			cells[i] = cells[i].With(map[string]string{results.FactorNeighbour: c.neighbour})
+		}
+		run := load(t, write(t, resultstest.Known(cells, 4, func(results.Cell, int) resultstest.Truth {
+			return resultstest.Truth{PerS: 1000, P99US: 500, NeighbourP99US: 900}
+		})))
+		var asked []string
+		for _, d := range run.Decisions(run.Summarize()) {
+			if d.Asked {
+				asked = append(asked, d.Metric)
+			}
+		}
+		require.Equal(t, c.want, asked, "%+v", c)
+	}
+}
+
 // Proves that systems are measured together load by load, and modes all at once.
 func TestQuestions(t *testing.T) {
 	require.Equal(t, [][]int{{0, 1}, {2, 3}}, results.Questions(append(sidesOf("max", "ours", "nats"), sidesOf("1000", "ours", "nats")...)))

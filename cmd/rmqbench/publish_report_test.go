@@ -197,6 +197,30 @@ func textOf(t *testing.T, path ...string) string {
 	return string(b)
 }
 
+// Proves that a rival which did not take a load leaves the verdict to the others, and that rmq does not.
+func TestPiecesNotSustained(t *testing.T) {
+	labtest.Long(t)
+	for slow, want := range map[string]string{
+		"nats": `\| kafka, [\d.]+ ms \| better: rmq wins, .* \| nats: not sustained \|`,
+		"ours": `\| not sustained \| nats, [\d.]+ ms \| undecided, no figure to compare \|`,
+	} {
+		dir := t.TempDir()
+		for _, step := range []string{"vs-kafka.cached3", "vs-nats.cached3"} {
+			speeds := func(c results.Cell, round int) resultstest.Truth {
+				truth := knownSpeeds(c, round)
+				if c.Driver == slow && step == "vs-nats.cached3" {
+					truth.PerS = 500
+				}
+				return truth
+			}
+			_, err := resultstest.Write(filepath.Join(dir, step), resultstest.Known(plannedCells(t, step), 4, speeds))
+			require.NoError(t, err)
+		}
+		page := textOf(t, publishReport(t, dir, emptyOverview), "docs/PERFORMANCE.md")
+		assert.Regexp(t, want, regexp.MustCompile(`\| p99 at 1 k .*`).FindString(page))
+	}
+}
+
 // Proves that the page finds the cells that make report measures, draws the conclusions that are known to be right,
 // and can be made again from its archive.
 func TestReportOfKnownResults(t *testing.T) {

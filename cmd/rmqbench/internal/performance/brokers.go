@@ -52,12 +52,21 @@ func (c contest) row() string {
 	return fmt.Sprint(subject(c.Contest), c.Class.Means(), c.Cell.Consumers > 0)
 }
 
+func (c contest) sameRow(other contest) bool { return c.row() == other.row() }
+
+// onlyHasFigureOf reports whether one of these cells took the load, and its rival has no figure to compare.
+func (c contest) onlyHasFigureOf(own []cell) bool {
+	return c.Rounds == 0 && slices.ContainsFunc(own, func(s cell) bool { return s.ID == c.Cell.ID() && s.Comparable() })
+}
+
 // deciding returns one contest for each load and class in which a driver of rmq has rivals: that with rmq's weakest verdict,
 // and then with its smallest lead. A win has to beat each rival, so the rivals need no common rounds.
 func (r *Report) deciding(driver string) (all []contest) {
 	usual := r.usual()
+	var unopposed []contest
 	for _, step := range append(r.stepsOf(piecePrefix), steady) {
-		if len(r.all(step, levels{"driver": driver})) == 0 {
+		own := r.all(step, levels{"driver": driver})
+		if len(own) == 0 {
 			continue
 		}
 		for _, c := range r.runs[step].Contests() {
@@ -65,12 +74,22 @@ func (r *Report) deciding(driver string) (all []contest) {
 				c.Caveat = strings.TrimPrefix(c.Caveat+"; "+other, "; ")
 			}
 			next := contest{c, step}
-			i := slices.IndexFunc(all, func(c contest) bool { return c.row() == next.row() })
-			if i < 0 {
+			switch i := slices.IndexFunc(all, next.sameRow); {
+			case next.onlyHasFigureOf(own):
+				unopposed = append(unopposed, next)
+			case i < 0:
 				all = append(all, next)
-			} else if weakerFirst(c, all[i].Contest) < 0 {
+			case weakerFirst(c, all[i].Contest) < 0:
 				all[i] = next
 			}
+		}
+	}
+	// As in a run with several rivals, one that did not take the load adds only a caveat.
+	for _, c := range unopposed {
+		if i := slices.IndexFunc(all, c.sameRow); i < 0 {
+			all = append(all, c)
+		} else {
+			all[i].Caveat = strings.TrimPrefix(all[i].Caveat+"; "+c.Caveat, "; ")
 		}
 	}
 	slices.SortStableFunc(all, func(a, b contest) int { return cmp.Compare(a.Class, b.Class) })

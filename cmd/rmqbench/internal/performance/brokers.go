@@ -54,6 +54,8 @@ func (c contest) row() string {
 
 func (c contest) sameRow(other contest) bool { return c.row() == other.row() }
 
+func (c *contest) addCaveat(text string) { c.Caveat = strings.TrimPrefix(c.Caveat+"; "+text, "; ") }
+
 // onlyHasFigureOf reports whether one of these cells took the load, and its rival has no figure to compare.
 func (c contest) onlyHasFigureOf(own []cell) bool {
 	return c.Rounds == 0 && slices.ContainsFunc(own, func(s cell) bool { return s.ID == c.Cell.ID() && s.Comparable() })
@@ -70,10 +72,10 @@ func (r *Report) deciding(driver string) (all []contest) {
 			continue
 		}
 		for _, c := range r.runs[step].Contests() {
-			if other := r.origins[step].differs(usual); other != "" {
-				c.Caveat = strings.TrimPrefix(c.Caveat+"; "+other, "; ")
-			}
 			next := contest{c, step}
+			if other := r.origins[step].differs(usual); other != "" {
+				next.addCaveat(other)
+			}
 			switch i := slices.IndexFunc(all, next.sameRow); {
 			case next.onlyHasFigureOf(own):
 				unopposed = append(unopposed, next)
@@ -89,7 +91,7 @@ func (r *Report) deciding(driver string) (all []contest) {
 		if i := slices.IndexFunc(all, c.sameRow); i < 0 {
 			all = append(all, c)
 		} else {
-			all[i].Caveat = strings.TrimPrefix(all[i].Caveat+"; "+c.Caveat, "; ")
+			all[i].addCaveat(c.Caveat)
 		}
 	}
 	slices.SortStableFunc(all, func(a, b contest) int { return cmp.Compare(a.Class, b.Class) })

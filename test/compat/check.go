@@ -336,7 +336,12 @@ func (c *checker) key(q KeyQuery) {
 	if len(got) == q.Max {
 		return // cut off by the limit
 	}
-	want := append([]int64(nil), q.Positions...)
+	// Both also give records less than a second too young. Which ones depends on the first record of the file, and
+	// each recovery begins its files at another.
+	var want []int64
+	if !c.recovered {
+		want = slices.Clone(q.Positions)
+	}
 	for _, r := range c.d.Records {
 		if r.Topic != q.Topic || !slices.Contains(strings.Fields(r.Keys), q.Key) {
 			continue

@@ -9,12 +9,12 @@ import (
 )
 
 // next is the release that untagged builds lead to.
-const next = "0.7.0"
+const next = "1.0.0"
 
 var released = regexp.MustCompile(`^v(\d+\.\d+\.\d+)$`)
 
 // String is the release, as "0.2.0", or for a build between releases the next one and the commit, as
-// "0.7.0+1f0c9ab12de4.dirty"; dirty: with changes that are not committed.
+// "1.0.0+1f0c9ab12de4.dirty"; dirty: with changes that are not committed.
 func String() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {

@@ -79,7 +79,8 @@ func (a *timed) audit(t *testing.T, cl *client.Client, moment time.Time) (before
 		queues, err = cl.Admin().Queues(t.Context(), "Timed")
 		return err == nil && len(queues) == 4
 	})
-	require.NoError(t, c.Assign(t.Context(), queues...))
+	// A master that has just started is in the route while it still waits for its slaves.
+	labtest.Eventually(t, time.Minute, "the leader knows the offsets", func() bool { return c.Assign(t.Context(), queues...) == nil })
 	for _, q := range queues {
 		require.NoError(t, c.SeekToBegin(t.Context(), q))
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -334,7 +333,6 @@ type sending struct {
 	last    MessageQueue // of the previous attempt
 	route   *topicRoute  // by which that queue was chosen
 	written time.Time    // when that attempt went to its connection; only in a lane
-	limit   int          // the broker's maxMessageSize, if it was rejected for that
 	quota   quota.Amount // that has delayed or rejected it
 	awaited MessageQueue // whose earlier asynchronous sends have ended
 	unknown error        // of the first attempt that may have stored the message
@@ -599,7 +597,6 @@ func (p *Producer) answer(
 	p.note(q.BrokerName, took, true, resp.Code == int32(protocol.ResponseSuccess))
 	if len(resp.Remark) > 0 {
 		s.quota = quota.Stated(string(resp.Remark))
-		s.limit, _ = strconv.Atoi(resp.GetString(quota.ExtMaxMessageSize)) // 0 if it is missing
 	}
 	status, stored := statusOf(protocol.ResponseCode(resp.Code))
 	if err := resp.Err(); !stored {

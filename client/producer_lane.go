@@ -420,7 +420,7 @@ func (l *lane) repeat(b *batch, err error) []*batch {
 		b.call.deadline = time.Now().Add(l.p.opt.Timeout)
 		return b.chop(l.batchBytes())
 	case illegal && len(b.parts) > 1:
-		o.rejected(b.size(), b.send.limit)
+		o.rejected(b.size(), err)
 		b.suspect = true
 		return b.chop(min(l.batchBytes(), b.size()-1))
 	case illegal && b.suspect:

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"math"
+	"regexp"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -121,12 +123,16 @@ func (o *outlet) setRoom() {
 	o.room.Store(int64(min(o.window.bytes, cmp.Or(o.allowance.bytes, maxWindow))))
 }
 
+var statedLimit = regexp.MustCompile(`the limit is (\d+) \(maxMessageSize\)`)
+
 // rejected lowers the limit after the broker has rejected a batch of n bytes as illegal. Only rmq states its limit. Halving finds
 // that of other brokers, and it also isolates an illegal message.
-func (o *outlet) rejected(n, stated int) {
+func (o *outlet) rejected(n int, err error) {
 	limit := n / 2
-	if 0 < stated && stated < n {
-		limit = stated
+	if m := statedLimit.FindStringSubmatch(err.Error()); m != nil {
+		if stated, err := strconv.Atoi(m[1]); err == nil && stated < n {
+			limit = stated
+		}
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()

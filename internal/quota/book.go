@@ -120,9 +120,6 @@ func (e *ExceededError) Error() string {
 		e.Kind.Owner(), e.Name, strings.Join(set, " and "), e.Kind.Action())
 }
 
-// ExtMaxMessageSize is the ext field with the limit in the rejection of a body that is too large.
-const ExtMaxMessageSize = "maxMessageSize"
-
 // Stated returns the send quota in the text of an [ExceededError], and the zero value for any other text. The Go client
 // reads its rate from that text, so it has to keep each key=value between blanks.
 func Stated(remark string) Amount {

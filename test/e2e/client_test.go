@@ -43,6 +43,30 @@ func TestBrokerRestart(t *testing.T) {
 	c.Awaits(in, acked, true)
 }
 
+// Proves that one rejected batch tells a producer the broker's size limit. A search for it takes a slow link past the timeout.
+func TestOneRejectionTellsTheSizeLimit(t *testing.T) {
+	c := startClusterWith(t, map[string]string{"maxMessageSize": "2K"}, "broker-a")
+	c.Topic("T", 1)
+	p := c.Producer()
+	m := &client.Message{Topic: "T", Body: make([]byte, 100), ShardingKey: "one batch at a time"}
+	var stored atomic.Int64
+	done := func(_ *client.SendResult, err error) {
+		if err == nil {
+			stored.Add(1)
+		}
+	}
+	const n = 2000
+	for range n {
+		require.NoError(t, p.SendAsync(t.Context(), m, done, client.ByShardingKey()))
+	}
+	require.NoError(t, p.Close(t.Context()))
+	require.EqualValues(t, n, stored.Load())
+
+	info, err := c.Client().Admin().RuntimeInfo(t.Context(), c.Brokers[0])
+	require.NoError(t, err)
+	require.Equal(t, "1", info["putMessageFailedTimes"])
+}
+
 // Proves that messages are neither lost nor doubled when many producers and members work at once.
 func TestManyAtOnce(t *testing.T) {
 	labtest.Long(t)

@@ -325,10 +325,8 @@ func (svc *Service) prepareSend(
 			"the message is illegal: it has no body: send at least one byte")
 	}
 	if limit := int(c.MaxMessageSize); len(req.Body) > limit {
-		no := reject.New(protocol.ResponseMessageIllegal, fmt.Sprintf(
+		return nil, reject.New(protocol.ResponseMessageIllegal, fmt.Sprintf(
 			"the message is illegal: its body has %d bytes, the limit is %d (maxMessageSize)", len(req.Body), limit))
-		no.Limit = int64(limit)
-		return nil, no
 	}
 	if h.Batch && (len(to) > names.MaxTopicChars || strings.HasPrefix(to, message.RetryPrefix)) {
 		return nil, reject.New(protocol.ResponseMessageIllegal, fmt.Sprintf(

@@ -8,7 +8,6 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/memory"
-	"rmq/internal/quota"
 	"rmq/message"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -20,7 +19,6 @@ type Error struct {
 	Remark string
 	Leader string // where clients reach the leader of the group; "" if it does not matter or is not known
 	Term   int64  // of that leader
-	Limit  int64  // maxMessageSize, if the request has exceeded it
 }
 
 func (r *Error) Error() string { return r.Remark }
@@ -36,9 +34,6 @@ func (r *Error) Answer(req *protocol.Command) *protocol.Command {
 	if r.Leader != "" {
 		resp.Add(protocol.ExtLeaderAddr, r.Leader)
 		resp.AddInt(protocol.ExtLeaderTerm, r.Term)
-	}
-	if r.Limit > 0 {
-		resp.AddInt(quota.ExtMaxMessageSize, r.Limit)
 	}
 	return resp
 }

@@ -105,6 +105,16 @@ func (l *lane) batchBytes() int {
 	return min(int(min(o.limit.Load(), share)), l.p.opt.MaxMessageBytes)
 }
 
+// outgrown reports whether b must be divided because batchBytes has shrunk. In the lane of a chosen queue a small rest would take
+// a round trip of its own, which is longer than the link needs for its bytes.
+func (l *lane) outgrown(b *batch) bool {
+	most := l.batchBytes()
+	if l.chosen() {
+		most = min(most*3/2, int(l.outlet.Load().limit.Load()), l.p.opt.MaxMessageBytes)
+	}
+	return b.size() > most && len(b.parts) > 1
+}
+
 // add queues a message, of whose timeout the time waited has passed.
 func (l *lane) add(h batchHeader, flag int32, body, props []byte, to part, waited time.Duration) error {
 	l.mu.Lock()
@@ -271,8 +281,8 @@ func (l *lane) paused(d time.Duration) bool {
 // next takes the batch that has waited longest, or as much of it as may leave at once. The caller holds mu.
 func (l *lane) next() *batch {
 	b := l.waiting[0]
-	if limit := l.batchBytes(); b.size() > limit && len(b.parts) > 1 {
-		l.waiting = slices.Replace(l.waiting, 0, 1, b.chop(limit)...)
+	if l.outgrown(b) {
+		l.waiting = slices.Replace(l.waiting, 0, 1, b.chop(l.batchBytes())...)
 		b = l.waiting[0]
 	}
 	l.waiting[0] = nil

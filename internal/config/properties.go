@@ -177,11 +177,10 @@ func Rewrite(text []byte, changes []Change) ([]byte, error) {
 	// Appended lines must begin on a line of their own.
 	out := strings.Join(lines, "")
 	if left := splitLines(out); len(left) > 0 && len(appended) > 0 {
-		last := strings.TrimRight(left[len(left)-1], "\r\n")
-		if last == left[len(left)-1] {
-			out += "\n"
+		if !strings.HasSuffix(out, "\n") {
+			out += "\n" // also after a CR, which would take the next LF as its own
 		}
-		if continues(last) {
+		if continues(strings.TrimRight(left[len(left)-1], "\r\n")) {
 			out += "\n" // or the next line would continue it
 		}
 	}

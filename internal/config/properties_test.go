@@ -105,6 +105,7 @@ func TestRewrite(t *testing.T) {
 func FuzzRewrite(f *testing.F) {
 	f.Add([]byte("a=1\r\n# b\nb=2\\\n 3\na=4"), "a", "x y")
 	f.Add([]byte("\xef\xbb\xbfk=\\"), "b", " ")
+	f.Add([]byte("a=1\\\r"), "b", "2")
 	f.Fuzz(func(t *testing.T, text []byte, key, value string) {
 		key, value = strings.ToValidUTF8(key, ""), strings.ToValidUTF8(value, "")
 		want, err := config.ParseProperties(text)

@@ -126,7 +126,8 @@ func (p *planned) underJava(procedure func(*planned)) {
 	p.awaitReady()
 	var apps []*cluster.Process
 	for _, line := range javaLines {
-		createTopic(t, p.cl, p.leader(), line, 4)
+		// On a busy machine the first leader of a group may not last.
+		labtest.Eventually(t, time.Minute, "the topic is made", func() bool { return tryCreateTopic(t, p.cl, p.leader(), line, 4) == nil })
 		apps = append(apps, p.startSteady(line))
 	}
 	for _, app := range apps {

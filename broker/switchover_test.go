@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/brokertest"
+	"rmq/broker/internal/rpc"
 	"rmq/broker/internal/clients"
 	"rmq/broker/pop"
 	"rmq/internal/lab/labtest"
@@ -170,6 +171,28 @@ func TestRelayedPopFollowsLeadBack(t *testing.T) {
 	until(t, "the pop waits at the leader", func() bool { return second.receive.PopHolds.Waiting("T", "G", -1) > 0 || len(responses) > 0 })
 	switchOver(t, second, first)
 	p.require(<-responses, protocol.ResponsePollingTimeout)
+}
+
+// Proves that a relayed pop which waits at a master takes no message after a switch-over: its way back is about to close.
+func TestRelayedPopEndsWithTheLead(t *testing.T) {
+	t.Parallel()
+	s := startReplicaSet(t, "pair")
+	old, next := s.nodes[0], s.nodes[1]
+	p := connect(t, old)
+	p.send("Popped", 0, "first")
+	require.Len(t, p.pop(popRequest("G", "Popped", time.Hour, eventually, "initMode=0")), 1)
+
+	relayed := fromJava(popRequest("G", "Popped", time.Hour, eventually))
+	relayed.Add(rpc.ExtRelayed, "true")
+	ends := make(chan *protocol.Command, 1)
+	brokertest.Spawn(t, func() { ends <- p.call(relayed) })
+	require.Eventually(t, func() bool { return old.receive.PopHolds.Waiting("Popped", "G", -1) == 1 }, eventually, time.Millisecond)
+
+	switchOver(t, old, next)
+	direct := connect(t, next)
+	direct.send("Popped", 0, "second")
+	require.Error(t, (<-ends).Err())
+	require.Len(t, direct.pop(popRequest("G", "Popped", time.Hour, eventually)), 1)
 }
 
 // Proves that each new master continues the pops, transactions and timers of its predecessor, and repeats none.

@@ -8,6 +8,7 @@ import (
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
+	"rmq/internal/run"
 	"rmq/remoting/protocol"
 )
 
@@ -37,9 +38,17 @@ func (p *popCall) relay() bool {
 }
 
 // askLeader responds with the leader's response. If this node turns out to be the leader, the client pops again.
-func (p *popCall) askLeader(context.Context) error {
+func (p *popCall) askLeader(ctx context.Context) error {
 	svc := p.s.svc
 	defer svc.relayedPops.Add(-1)
+	// The node that has relayed this pop is about to close its connection to a former leader. After a second hop the pop would
+	// stay at the new leader, and take messages that nobody gets.
+	if p.req.GetString(rpc.ExtRelayed) != "" && svc.Yielded() {
+		run.Sleep(ctx, rpc.LeaderPoll, nil) // the client pops again at once
+		p.refuseWith(pollingOver)
+		return nil
+	}
+
 	again := p.req.Clone()
 	again.Remove("pollTime")
 	again.AddInt("pollTime", min(relayedPoll.Milliseconds(), max(0, p.h.PollTime-time.Since(p.began).Milliseconds())))

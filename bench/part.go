@@ -198,6 +198,8 @@ func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 	}
 	p.report(p.finished())
 	if p.fault != nil {
+		profiling.Cancel()
+		_ = profiling.Wait() // the fault may have ended a node's profile
 		return p.fault.outcome(ctx, first)
 	}
 

@@ -34,7 +34,9 @@ var parallel = 8
 
 func TestMain(m *testing.M) {
 	_ = flag.Set("test.parallel", strconv.Itoa(parallel)) // the flag is there
-	goleak.VerifyTestMain(m)
+	// With hazard H7 the library leaves these two behind, in an instance that is replaced or stopped.
+	const library = "github.com/hashicorp/raft.(*Raft)."
+	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction(library+"leadershipTransfer"), goleak.IgnoreTopFunction(library+"leaderLoop.func2"))
 }
 
 const (

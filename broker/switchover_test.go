@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/brokertest"
-	"rmq/broker/internal/rpc"
 	"rmq/broker/internal/clients"
+	"rmq/broker/internal/rpc"
 	"rmq/broker/pop"
 	"rmq/internal/lab/labtest"
 	"rmq/message"

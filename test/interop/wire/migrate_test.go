@@ -125,7 +125,14 @@ func TestOutOfRocksDB(t *testing.T) {
 	want := migration.Write(t, ns, b.addr, true)
 	// With RocksDB, Apache commits the start of its last pop. It would repeat the acknowledged retry too.
 	retries := client.MessageQueue{Topic: "%RETRY%Workers_Jobs", BrokerName: "broker-a"}
-	if offset, err := newClient(t, ns).CommittedOffset(t.Context(), "Workers", retries); err == nil && offset == 0 {
+	c := newClient(t, ns)
+	var offset int64
+	labtest.Eventually(t, time.Minute, "Apache has registered the retry topic", func() bool {
+		var err error
+		offset, err = c.CommittedOffset(t.Context(), "Workers", retries)
+		return err == nil
+	})
+	if offset == 0 {
 		want.Unfinished = append(want.Unfinished, "retry 1")
 	}
 	require.NoError(t, cluster.Pause(t.Context(), 10*time.Second)) // the wheel falls behind

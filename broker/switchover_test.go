@@ -156,14 +156,21 @@ func TestAckWaitsForHandOver(t *testing.T) {
 	require.EqualValues(t, 1, next.receive.Pops.Table.Find(pop.Key{Group: "G", Topic: "T"}).Low())
 }
 
+// startPoppedPair starts a pair whose group G has popped all of the topic T.
+func startPoppedPair(t *testing.T) (master, slave *Broker) {
+	t.Helper()
+	s := startReplicaSet(t, "pair")
+	p := connect(t, s.nodes[0])
+	p.send("T", 0, "before the group")
+	require.Len(t, p.pop(popRequest("G", "T", time.Hour, eventually, "initMode=0")), 1)
+	return s.nodes[0], s.nodes[1]
+}
+
 // Proves that a pop which was passed on is not rejected when the lead returns to the node that passed it on.
 func TestRelayedPopFollowsLeadBack(t *testing.T) {
 	t.Parallel()
-	s := startReplicaSet(t, "pair")
-	first, second := s.nodes[0], s.nodes[1]
+	first, second := startPoppedPair(t)
 	p := connect(t, first)
-	p.send("T", 0, "before the group")
-	require.Len(t, p.pop(popRequest("G", "T", time.Hour, eventually, "initMode=0")), 1)
 	switchOver(t, first, second)
 
 	responses := make(chan *protocol.Command, 1)
@@ -176,23 +183,20 @@ func TestRelayedPopFollowsLeadBack(t *testing.T) {
 // Proves that a relayed pop which waits at a master takes no message after a switch-over: its way back is about to close.
 func TestRelayedPopEndsWithTheLead(t *testing.T) {
 	t.Parallel()
-	s := startReplicaSet(t, "pair")
-	old, next := s.nodes[0], s.nodes[1]
+	old, next := startPoppedPair(t)
 	p := connect(t, old)
-	p.send("Popped", 0, "first")
-	require.Len(t, p.pop(popRequest("G", "Popped", time.Hour, eventually, "initMode=0")), 1)
 
-	relayed := fromJava(popRequest("G", "Popped", time.Hour, eventually))
+	relayed := fromJava(popRequest("G", "T", time.Hour, eventually))
 	relayed.Add(rpc.ExtRelayed, "true")
 	ends := make(chan *protocol.Command, 1)
 	brokertest.Spawn(t, func() { ends <- p.call(relayed) })
-	require.Eventually(t, func() bool { return old.receive.PopHolds.Waiting("Popped", "G", -1) == 1 }, eventually, time.Millisecond)
+	until(t, "the pop waits at the master", func() bool { return old.receive.PopHolds.Waiting("T", "G", -1) == 1 })
 
 	switchOver(t, old, next)
 	direct := connect(t, next)
-	direct.send("Popped", 0, "second")
+	direct.send("T", 0, "second")
 	require.Error(t, (<-ends).Err())
-	require.Len(t, direct.pop(popRequest("G", "Popped", time.Hour, eventually)), 1)
+	require.Len(t, direct.pop(popRequest("G", "T", time.Hour, eventually)), 1)
 }
 
 // Proves that each new master continues the pops, transactions and timers of its predecessor, and repeats none.

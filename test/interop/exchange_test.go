@@ -118,6 +118,7 @@ func TestOursKilled(t *testing.T) {
 			run, err := compat.ParseRun(bytes.NewReader(out))
 			require.NoError(t, err)
 			verify(t, s, dir, false)
+			sizeFiles(t, l, s, dir, run.Puts)
 			oursToApache(t, l, s, dir, run.Puts, true)
 		}
 	})
@@ -138,13 +139,37 @@ func TestKillsInTurn(t *testing.T) {
 			} else {
 				acked = append(acked, l.killed(t, dir, s, pick(600, 3000), seedArg(t), v2(l), propCRC(l))...)
 			}
-			if name := emptyFile(t, dir); name != "" && l == store49 {
-				t.Logf("killed between making and sizing %s, which 4.9 refuses to load", name)
-				onlyOurs(t, s, dir, acked)
-			}
+			sizeFiles(t, l, s, dir, acked)
 		}
 		oursToApache(t, l, s, dir, acked, true)
 	})
+}
+
+// sizeFiles starts and stops our engine, as MIGRATING.md advises after a kill, if 4.9 could not open dir otherwise.
+func sizeFiles(t *testing.T, l line, s sizes, dir string, acked []compat.Record) {
+	t.Helper()
+	if name := emptyFile(t, dir); name != "" && l == store49 {
+		t.Logf("killed between making and sizing %s, which 4.9 refuses to load", name)
+		onlyOurs(t, s, dir, acked)
+	}
+}
+
+// TestKilledBeforeSizing proves that 4.9 rejects a queue file that a kill left without bytes, and opens the store after
+// one start and stop of our engine.
+func TestKilledBeforeSizing(t *testing.T) {
+	dir := t.TempDir()
+	puts := store49.run(t, dir, small, seedArg(t), "put="+n(600)).Puts
+	files, err := filepath.Glob(filepath.Join(dir, "consumequeue", "Topic*", "*", "*"))
+	require.NoError(t, err)
+	require.NoError(t, os.Truncate(files[len(files)-1], 0))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "abort"), nil, 0o644))
+
+	out, err := store49.command(t, copyDir(t, dir), small, "dump").CombinedOutput()
+	require.Error(t, err)
+	require.Contains(t, string(out), "load refused")
+
+	sizeFiles(t, store49, small, dir, puts)
+	contains(t, store49.run(t, dir, small, "dump").Dumps[0], puts)
 }
 
 // TestKilledMakingIndexFile proves that nothing is lost, and nothing taken for a fault, when a kill leaves an index file

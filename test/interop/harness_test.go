@@ -151,7 +151,8 @@ func emptyFile(t *testing.T, dir string) (name string) {
 			return err
 		}
 		info, err := d.Info()
-		if err == nil && info.Size() == 0 && !strings.HasPrefix(d.Name(), "abort") {
+		top, _, _ := strings.Cut(strings.TrimPrefix(p, dir+"/"), "/")
+		if err == nil && info.Size() == 0 && (top == "commitlog" || top == "consumequeue" || top == "index") {
 			name = p
 		}
 		return err

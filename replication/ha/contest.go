@@ -88,8 +88,13 @@ func (s *Service) awaitConfirmation(c *peerConn) error {
 	if h, _, err := ParseFrame(head); err != nil || h.Type != FrameAck {
 		return errors.Join(errors.New("the first frame of the slave is no ack"), err)
 	}
+	end := s.Written()
 	if err := s.step(role.FirstAck{Conn: c}); err != nil || s.state().Session != c {
 		return cmp.Or(err, io.EOF)
+	}
+	// The winner has the longer log. If that has grown since its start, the truncated end was settled then.
+	if end == s.Recovery().End {
+		s.reportLostEnd(end)
 	}
 	return nil
 }

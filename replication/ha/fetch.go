@@ -369,6 +369,14 @@ func (s *Service) writeVerified(ctx context.Context, c *peerConn, b []byte) (err
 	return err
 }
 
+// reportLostEnd names what corruption has taken after end, once the peers are known to have no more of the log.
+func (s *Service) reportLostEnd(end int64) {
+	if d := s.Recovery().Dropped; d != nil && !d.PowerCut && end < d.To {
+		s.o.Logger.Error("corruption: no slave has the damaged end of the log: the messages in this range are lost",
+			"from", end, "to", d.To)
+	}
+}
+
 // noteDropped saves that this log loses an end that may have been acknowledged. The node does not lead before the peers
 // that may have it have reported.
 func (s *Service) noteDropped(d engine.Dropped) error {

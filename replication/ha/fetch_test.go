@@ -3,6 +3,7 @@ package ha
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"path"
@@ -113,6 +114,47 @@ func TestLostEndComesBack(t *testing.T) {
 	s.open()
 	require.Eventually(t, func() bool { return m.s.Role() == replication.Leader }, soon, time.Millisecond)
 	x.audit(m)
+}
+
+// Proves that a pair with automatic failover names an end of the log as lost if both have lost it, and only then.
+func TestPairNamesLostEnd(t *testing.T) {
+	t.Parallel()
+	for _, victims := range []int{1, 2} {
+		w, _, _ := newSite(t, both(withFailover, syncFlush))
+		m, s := w.paired()
+		x := newSender(2)
+		require.NoError(t, x.send(m.node, 300))
+		caughtUp(t, m.node, s.node)
+		end := m.s.Written()
+		last := end - end%m.o.Engine.SegmentBytes
+		pair := []*member{m, s}
+		for _, n := range pair {
+			n.noWitness.Store(true) // neither goes on alone
+		}
+		w.cut(m, s, true)
+		for _, n := range pair {
+			n.await("waiting")
+			n.close()
+		}
+		w.cut(m, s, false)
+		for _, n := range pair[:victims] {
+			require.NoError(t, n.heap.Remove(path.Join("/s/commitlog", format.FileName(last))))
+		}
+
+		var started sync.WaitGroup
+		for _, n := range pair {
+			n.noWitness.Store(false)
+			started.Go(func() { n.start() })
+		}
+		started.Wait()
+		m, s = w.paired()
+		if victims == 1 {
+			x.audit(m.node)
+			require.NotContains(t, m.log.String()+s.log.String(), "are lost")
+		} else {
+			require.Contains(t, m.log.String(), fmt.Sprintf(`are lost" from=%d to=%d`, last, end))
+		}
+	}
 }
 
 // Proves that master and slave meet after either was repaired offline, although the other has the record near its end.

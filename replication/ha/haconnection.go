@@ -556,10 +556,7 @@ func (s *Service) reconcile(
 		return nil
 	}
 	s.o.Logger.Info("the slaves have reported: this log has every message that they have", "end", s.Written())
-	if d := s.Recovery().Dropped; d != nil && !d.PowerCut && s.Written() < d.To {
-		s.o.Logger.Error("corruption: no slave has the damaged end of the log: the messages in this range are lost",
-			"from", s.Written(), "to", d.To)
-	}
+	s.reportLostEnd(s.Written())
 	return s.step(role.Restored{})
 }
 

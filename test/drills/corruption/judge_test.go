@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -35,6 +36,7 @@ type record struct {
 type verdict struct {
 	log        []record
 	acked      int64              // later records than this one may be missing from some logs, and may be replaced
+	uncopied   int64              // from here on only the leader has the log
 	allHit     bool               // the damage has hit the log of every node
 	unreadable bool               // the damage is a bad sector
 	doomed     map[string]*record // the newest record of a message, if it is doomed
@@ -437,9 +439,7 @@ func (x *run) conclude() fault.Outcome {
 			continue
 		}
 		for i, files := range stores {
-			n := x.Nodes[i]
-			b := files[filepath.Join(strings.TrimPrefix(filepath.Dir(n.Segments())+"/", n.Store+"/"), segmentName(r.pos))]
-			if !bytes.HasPrefix(b[min(int(r.pos%segmentBytes), len(b)):], r.bytes) {
+			if n := x.Nodes[i]; !files.has(n, r) {
 				failf("%s lacks the record at %d of %s, and no loss names it: %v", n.ID, r.pos, r.topic, losses)
 			}
 		}
@@ -448,10 +448,32 @@ func (x *run) conclude() fault.Outcome {
 	switch {
 	case len(losses) == 0:
 		return fault.Served
-	case !x.allHit:
+	case !x.allHit && slices.ContainsFunc(losses, func(l [2]int64) bool { return l[0] < x.uncopied }):
 		failf("every record has a sound copy, and a loss is reported: %v", losses)
 	}
 	return fault.Named
+}
+
+// has reports whether the log in the files of n has r, unchanged.
+func (files store) has(n *cluster.Node, r *record) bool {
+	b := files[filepath.Join(strings.TrimPrefix(filepath.Dir(n.Segments())+"/", n.Store+"/"), segmentName(r.pos))]
+	return bytes.HasPrefix(b[min(int(r.pos%segmentBytes), len(b)):], r.bytes)
+}
+
+// findUncopied finds the records at the end of the log that only the leader has: it may write metadata of its own just
+// before a kill or a freeze.
+func (x *run) findUncopied(stores []store) {
+	x.uncopied = math.MaxInt64
+	for _, r := range slices.Backward(x.log) {
+		for i, n := range x.Nodes {
+			if r.pos <= x.acked || n != x.lead && stores[i].has(n, &r) {
+				return
+			}
+		}
+		if len(x.Nodes) > 1 {
+			x.uncopied = r.pos
+		}
+	}
 }
 
 // refusedWithCure reports whether the single node has refused to start because of its log, and printed the cure. All

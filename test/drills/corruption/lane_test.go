@@ -208,6 +208,7 @@ func (x *run) steps() fault.Outcome {
 		return ""
 	}
 	x.findDoomed(stores[slices.Index(x.Nodes, x.lead)], blows)
+	x.findUncopied(stores)
 	for _, b := range blows {
 		must(x.strike(b))
 	}

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/format"
@@ -433,6 +434,27 @@ func TestRepairTakesNoZeroedEnd(t *testing.T) {
 		o, _ := healing(sm.killed, &heapReplica{heap: other}, &heapReplica{heap: sm.stopped})
 		require.NoError(t, open(t, o).Close())
 		require.Equal(t, logBytes(t, sm.stopped, r.Pos, int64(r.Size)), logBytes(t, sm.killed, r.Pos, int64(r.Size)))
+	})
+}
+
+// Nor does a wrong page there, when a start combines the copies: the record gets its own bytes, or is named as lost.
+func TestRepairCombinesNoWrongEnd(t *testing.T) {
+	withSample(t, func(t *testing.T, sm *sample) {
+		r := sm.records[120]
+		end := r.Pos + int64(r.Size)
+		start := func(hitInReplica int64) (*vfstest.Heap, string) {
+			heap, other := sm.killed.KillImage(), sm.stopped.KillImage()
+			putLog(t, heap, end-60, bytes.Repeat([]byte("x"), 100))
+			putLog(t, other, hitInReplica, bytes.Repeat([]byte("y"), 100))
+			o, text := healing(heap, &heapReplica{heap: other})
+			require.NoError(t, open(t, o).Close())
+			return heap, text.String()
+		}
+
+		heap, _ := start(r.Pos + 90)
+		assert.Equal(t, logBytes(t, sm.stopped, r.Pos, int64(r.Size)), logBytes(t, heap, r.Pos, int64(r.Size)))
+		_, text := start(end - 60)
+		assert.Regexp(t, fmt.Sprintf("are lost.* from=%d ", r.Pos), text)
 	})
 }
 

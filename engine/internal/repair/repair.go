@@ -219,7 +219,8 @@ func (r *repair) merge(pos int64, anyHistory bool) (f frame.Sound, ok bool) {
 		if anyHistory {
 			return covered && r.resembles(f, pos)
 		}
-		return covered || !frame.Torn(&r.file.Rec)
+		// Without a checksum, a mix may just be a copy whose end a wrong page has replaced.
+		return covered || !frame.Torn(&r.file.Rec) && !r.h.LostChecksum(r.file, pos, &r.file.Rec)
 	}
 	// Each copy has its own idea of the length.
 	tried := map[int]bool{}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash/crc64"
 	"io/fs"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -431,7 +432,7 @@ func lastLine(text string) string {
 
 // longestWait is patience, plus the time for which brokers read a bad sector again that may be the last copy.
 func (x *run) longestWait() time.Duration {
-	if x.unreadable && x.allNodes() {
+	if x.unreadable && (x.allNodes() || x.uncopied < math.MaxInt64) {
 		return patience + evidence.Patience
 	}
 	return patience

@@ -30,6 +30,7 @@ public final class Read {
         consumer.setNamesrvAddr(args[0]);
         consumer.setPollNameServerInterval(Integer.getInteger("poll", 30_000));
         consumer.setMqClientApiTimeout(60_000); // it does not start otherwise on a machine that is busy for three seconds
+        consumer.setAwaitTerminationMillisWhenShutdown(60_000); // or the last messages may be printed, and not committed
         consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
         consumer.subscribe(args[1], "*");
         consumer.registerMessageListener((MessageListenerConcurrently) (msgs, context) -> {

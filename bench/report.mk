@@ -179,8 +179,9 @@ $(POWERCUTS:%=report-%): report-%: report-peers
 	$(KEPT) || { $(if $(filter powercut-async.%,$*),$(WRITE_BACK)) $(call renewed,$(HERE)); \
 		$(step) || { [ $$code = 2 ] && echo "make report: no power cuts"; }; }
 
-# Each point warms a new JVM up, so systems with files for each topic get two points.
-SWEEP_TOPICS = $(MEASURE) sweep topics --reps=$(REPS) --duration=$(or $(DURATION),2s) --budget=2h --out=$(REPORT_DIR)/topics
+# Each point warms a new JVM up, so systems with files for each topic get two points. The sweep does not stop at a
+# verdict, so its comparison gets all 30 rounds.
+SWEEP_TOPICS = $(MEASURE) sweep topics --reps=$(if $(FIXED),$(REPS),30) --duration=$(or $(DURATION),2s) --budget=2h --out=$(REPORT_DIR)/topics
 WITH_FILES   = $(subst $(empty) $(empty),$(comma),$(filter $(CACHED),$(RIVALS)) ordinary)
 
 report-topics: report-many-topics

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync"
 
-	"rmq/replication"
 	"rmq/replication/ha/internal/failover"
 	"rmq/replication/ha/internal/role"
 )
@@ -101,11 +100,8 @@ func (s *Service) greetAtStart(ctx context.Context) (*role.Master, error) {
 			s.epochs.Store(new(s.rec.Epochs))
 			s.SetConfirm(s.Visible())
 			return g.master(), nil
-		case got.Ahead && !s.rec.Lost && (s.mode == replication.Sync || s.o.Failover):
-			rec := s.rec
-			rec.Lost = true
-			rec.Replicas = []string{g.ID}
-			return nil, s.saveLocked(rec)
+		case s.provesLossLocked(got):
+			return nil, s.saveLostLocked(g.ID)
 		}
 	}
 	return nil, nil

@@ -53,6 +53,23 @@ func TestRestoredMasterCatchesUp(t *testing.T) {
 	x.audit(a.node)
 }
 
+// Proves the same without a name server: the slave's own call is the evidence.
+func TestRestoredMasterHearsSlave(t *testing.T) {
+	t.Parallel()
+	m := master(t, both(syncMode, syncFlush, patient))
+	slave(t, m, "a:1", syncFlush)
+	x := newSender(1)
+	inSync(t, m, 1)
+	require.NoError(t, x.send(m, 5))
+	backup := m.heap.KillImage()
+	require.NoError(t, x.send(m, 5))
+	m.kill(0)
+	m.heap = backup
+	m.open()
+	inSync(t, m, 1)
+	x.audit(m)
+}
+
 // Proves that a node that is alone finds a successor which it could not reach at its start.
 func TestAloneNodeFindsSuccessor(t *testing.T) {
 	t.Parallel()

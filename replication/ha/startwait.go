@@ -87,14 +87,18 @@ func (s *Service) explainStart(follower, hadSlaves bool) {
 	switch {
 	case follower:
 	case s.rec.Lost:
-		s.why = fmt.Sprintf("the machine went down under asynchronous flush, or its disk failed or was restored, "+
-			"so slaves may hold acked messages that this log has lost: waiting to hear of %d of %v; "+
-			"or promote this node and accept the loss",
-			s.rec.mustHear(s.o.InSyncReplicas), s.rec.Replicas)
-		log.Warn("this broker takes no messages yet", "why", s.why)
+		s.explainLostLocked()
 	case hadSlaves:
 		s.why = startWaitWhy
 	}
+}
+
+func (s *Service) explainLostLocked() {
+	s.why = fmt.Sprintf("the machine went down under asynchronous flush, or its disk failed or was restored, "+
+		"so slaves may hold acked messages that this log has lost: waiting to hear of %d of %v; "+
+		"or promote this node and accept the loss",
+		s.rec.mustHear(s.o.InSyncReplicas), s.rec.Replicas)
+	s.o.Logger.Warn("this broker takes no messages yet", "why", s.why)
 }
 
 // limitStartWait ends the start-up wait when its time is over.
@@ -117,6 +121,9 @@ func (s *Service) reportAndWait(ctx context.Context, peer side) error {
 	if s.state().Phase != failover.Starting {
 		return nil
 	}
+	if err := s.checkEnd(peer); err != nil {
+		return err
+	}
 	s.mu.Lock()
 	s.holdOff.reported[peer.ID] = true
 	missing := slices.ContainsFunc(s.rec.Slaves, func(id string) bool { return !s.holdOff.reported[id] })
@@ -125,6 +132,30 @@ func (s *Service) reportAndWait(ctx context.Context, peer side) error {
 		s.endStartWait()
 	}
 	return s.awaitStart(ctx)
+}
+
+// checkEnd keeps a starting master read-only if peer has more of its log. A new epoch would truncate the peer, and the
+// greeting at the start finds only the slaves that a name server lists.
+func (s *Service) checkEnd(peer side) error {
+	s.roles.mu.Lock() // the wait does not end meanwhile
+	defer s.roles.mu.Unlock()
+	if s.state().Phase != failover.Starting {
+		return nil
+	}
+	me := side{Hello: s.identity()}
+	me.Min = s.Min()
+	me.End = s.Written()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	me.Group = s.rec.Group
+	if !s.provesLossLocked(decide(me, peer)) {
+		return nil
+	}
+	if err := s.saveLostLocked(peer.ID); err != nil {
+		return err
+	}
+	s.explainLostLocked()
+	return nil
 }
 
 // awaitStart blocks until the start-up wait ends, if there is one.

@@ -230,6 +230,8 @@ type cleanTarget interface {
 	limit() int64
 	// catchUp raises the limit as far as a checkpoint can.
 	catchUp(ctx context.Context) error
+	// flush returns when all that is appended is on disk.
+	flush(ctx context.Context) error
 	// retire takes the oldest segment out of the log. Its file is deleted when its last reader has released it. retire
 	// returns ErrOther if f is no longer the oldest, or may no longer be removed.
 	retire(f segmentAge) error
@@ -395,6 +397,12 @@ func (c *Cleaner) round(ctx context.Context, levelsOnly bool) (err error) {
 		}()
 	}
 	c.warn(usage, &o)
+
+	// A hold may have moved because its owner has appended a newer copy. A power cut must not take both.
+	// After a failed flush the round goes on: retention must work on a failing disk, too.
+	if plan.Delete > 0 && c.t.flush(ctx) != nil && ctx.Err() != nil {
+		return ctx.Err()
+	}
 
 	end := plan.Delete
 	for i := 0; i < end; i++ {
@@ -642,6 +650,10 @@ func (t storeTarget) limitLocked() int64 {
 
 func (t storeTarget) catchUp(ctx context.Context) error {
 	return t.s.Checkpoint(ctx)
+}
+
+func (t storeTarget) flush(ctx context.Context) error {
+	return t.s.Flush(ctx)
 }
 
 func (t storeTarget) retire(f segmentAge) error {

@@ -155,6 +155,7 @@ func (f *fakeTarget) dirs() []string                { return []string{"log"} }
 func (f *fakeTarget) settle()                       {}
 func (f *fakeTarget) limit() int64                  { return f.at }
 func (f *fakeTarget) catchUp(context.Context) error { f.at = max(f.at, f.behind); return nil }
+func (f *fakeTarget) flush(context.Context) error   { return nil }
 func (f *fakeTarget) forget(pos int64) error        { f.forgot = append(f.forgot, pos); return nil }
 
 func (f *fakeTarget) refuse(err error) {

@@ -164,6 +164,29 @@ func TestRetentionCrash(t *testing.T) {
 	}
 }
 
+// Proves that a record which replaces a held one is on disk before the held one is deleted.
+func TestRetentionFlushesFirst(t *testing.T) {
+	ctx := t.Context()
+	o := small(vfstest.NewHeap(), "/s")
+	o.Retention.Disabled = true
+	o.Flush = AsyncFlush
+	o.FlushInterval = time.Hour
+	s := open(t, o)
+	defer func() { require.NoError(t, s.Close()) }()
+	hold := s.Hold(0)
+	fill(t, s, 9, 200)
+	require.NoError(t, s.WaitDispatchedPos(ctx, s.Visible()))
+	require.NoError(t, s.Checkpoint(ctx))
+	expire(t, s, 1)
+
+	fill(t, s, 10, 1)
+	hold.Release()
+	require.Less(t, s.Flushed(), s.Written())
+	c := nightCleaner(s, RetentionOptions{}, func(CleanEvent) { require.Equal(t, s.Written(), s.Flushed()) })
+	require.NoError(t, c.round(ctx, false))
+	require.Positive(t, s.Min())
+}
+
 // TestDiskLevels proves that appends are refused above the warning level, with a typed error, until
 // the disk has room again, and that old segments go at once, whatever their age, but not while held.
 func TestDiskLevels(t *testing.T) {

@@ -56,6 +56,7 @@ func New(n *node.Node, mux *rpc.Mux, log *tables.Log, meta *metadata.Service) *S
 		Busy:           true,
 		Fit:            func(text []byte) ([]byte, error) { return ClampOffsets(text, svc.queueEnd) },
 		Inherit:        func() { svc.Offsets.clamp(svc.queueEnd) },
+		Reset:          func() { _ = svc.Offsets.adopt([]byte("{}")) }, // that text is valid
 		LossEffect:     tables.LossRepeats,
 	})
 	svc.tables.Register(tables.Spec{

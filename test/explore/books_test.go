@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -225,7 +226,13 @@ func (b *books) beforePromotion(m *machine) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	end := m.Status().Written
+	// A former master that has not followed its successor yet still has what that lacked. Consumers have got the
+	// successor's messages at those offsets.
+	returns := slices.ContainsFunc(b.w.nodes, func(o *machine) bool { return o != m && b.w.promoted[o] })
 	for _, e := range b.entries {
+		if returns && e.by == m && e.told == unknown && e.excused == "" {
+			e.excused = "unconfirmed at " + m.ID + " when it was replaced"
+		}
 		has := e.at.Before(m.met) && e.pos < end
 		if b.split && e.by != m { // two masters have written, and the operator has chosen one of the logs
 			has = false
@@ -234,6 +241,28 @@ func (b *books) beforePromotion(m *machine) {
 			e.excused = "promotion of " + m.ID
 		}
 	}
+}
+
+var promotionLine = regexp.MustCompile(`time=(\S+) level=WARN msg="promoted to master[^"]*" node=(\S+) epoch=\d+ end=(\d+) `)
+
+// excuseEmptied excuses all that was sent before the promotion of a slave which had emptied its log to be filled again,
+// and reports whether there was one. The operator has accepted the loss.
+func (b *books) excuseEmptied() (found bool) {
+	log := b.w.log.String()
+	for _, p := range promotionLine.FindAllStringSubmatch(log, -1) {
+		at, err := time.Parse(time.RFC3339, p[1])
+		emptied := regexp.MustCompile(`empties its log.* node=` + p[2] + ` ends=\d+ begins=` + p[3] + ` `)
+		if before, _, _ := strings.Cut(log, p[0]); err != nil || !emptied.MatchString(before) {
+			continue
+		}
+		found = true
+		for _, e := range b.entries {
+			if e.excused == "" && !e.at.After(at) {
+				e.excused = "promotion of " + p[2] + " with an empty log"
+			}
+		}
+	}
+	return found
 }
 
 // meet notes which nodes have everything again.
@@ -292,13 +321,18 @@ func (b *books) read(m *machine, topic string, queue int) (all []message.Record,
 func (b *books) audit() error {
 	leader := b.w.leader()
 	found := ledger.Found{}
+	emptied := b.excuseEmptied()
 	for queue := range queues {
 		all, err := b.read(leader, topic, queue)
 		if err != nil {
 			return broken("unreadable", "queue %d at %s: %v", queue, leader.ID, err)
 		}
+		var first int64
+		if emptied && len(all) > 0 {
+			first = all[0].QueueOffset
+		}
 		for i, r := range all {
-			if r.QueueOffset != int64(i) {
+			if r.QueueOffset != first+int64(i) {
 				return broken("hole", "queue %d has offset %d at place %d", queue, r.QueueOffset, i)
 			}
 			found.Add(string(r.Body), ledger.Copy{Stored: time.UnixMilli(r.StoreTimestamp)})

@@ -43,9 +43,9 @@ func (w *world) setApart(yes bool) {
 	w.cluster.Cut(w.nodes[0].IP, w.nodes[1].IP, yes)
 }
 
-// expectTakeover notes that the master is about to lose its link, and cannot replicate its progress with delayed messages.
+// expectTakeover notes that the leader is about to lose its link, and cannot replicate its progress with delayed messages.
 func (w *world) expectTakeover() {
-	if w.set.topology == failover || w.set.topology == raft && w.narrow != nil {
+	if w.set.topology.failsOver() {
 		// It appends until it resigns, and keeps those records if it leads again.
 		w.books.shock(time.Now().Add(5*time.Second), progressPeriod)
 	}

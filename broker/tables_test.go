@@ -25,6 +25,7 @@ import (
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
 	"rmq/remoting/protocol"
+	"rmq/replication"
 )
 
 // lazyBroker is a broker whose log is synced when the test asks for it, as between two periodic flushes of ASYNC_FLUSH.
@@ -369,4 +370,23 @@ func TestYieldRests(t *testing.T) {
 	})
 	require.ErrorIs(t, err, refused)
 	require.Equal(t, "after", string(p.await("T", 0, 1).Body))
+}
+
+// Proves that a promoted slave writes the offsets whole: its former master may have only a copy that it now truncates.
+func TestPromotionRenewsTables(t *testing.T) {
+	t.Parallel()
+	dir, ha := t.TempDir(), strconv.Itoa(ports(t))
+	master := startBroker(t, Options{Settings: settings(t, path.Join(dir, "m"), "brokerRole=ASYNC_MASTER", "haListenPort="+ha)})
+	slave := startBroker(t, Options{Settings: settings(t, path.Join(dir, "s"), "brokerRole=SLAVE", "brokerId=1", "haMasterAddress=127.0.0.1:"+ha)})
+	connect(t, master).send("T", 0, "x")
+	master.Offsets.Commit([]byte("G"), []byte("T"), 0, 1)
+	require.NoError(t, master.saveTables())
+	require.Eventually(t, func() bool { return slave.Offsets.Offsets("G", "T") != nil }, eventually, time.Millisecond)
+
+	report, err := slave.node.Store.(replication.Promoter).Promote(t.Context(), true)
+	require.NoError(t, err)
+	require.Eventually(t, func() bool {
+		pos, _ := slave.tables.Table(clients.OffsetsName).Begin()
+		return pos >= report.End
+	}, eventually, time.Millisecond)
 }

@@ -10,6 +10,7 @@ import (
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/rpc"
 	"rmq/broker/internal/tables"
+	"rmq/broker/tablelog"
 	"rmq/engine"
 	"rmq/internal/run"
 	"rmq/remoting/protocol"
@@ -56,7 +57,7 @@ func New(n *node.Node, mux *rpc.Mux, log *tables.Log, meta *metadata.Service) *S
 		Busy:           true,
 		Fit:            func(text []byte) ([]byte, error) { return ClampOffsets(text, svc.queueEnd) },
 		Inherit:        func() { svc.Offsets.clamp(svc.queueEnd) },
-		Reset:          func() { _ = svc.Offsets.adopt([]byte("{}")) }, // that text is valid
+		Reset:          svc.resetOffsets,
 		LossEffect:     tables.LossRepeats,
 	})
 	svc.tables.Register(tables.Spec{
@@ -74,6 +75,14 @@ func (svc *Service) applyOffsets(text []byte, whole bool) error {
 		return svc.Offsets.adopt(text)
 	}
 	return svc.Offsets.mergeChange(text)
+}
+
+// resetOffsets drops offsets that only a truncated part of the log had. If retention has removed older records, the
+// offsets stay: without them groups would begin at the end of their queues.
+func (svc *Service) resetOffsets() {
+	if low, _, _ := svc.Store.QueueRange(tablelog.Topic, svc.tables.Table(OffsetsName).Queue()); low == 0 {
+		_ = svc.Offsets.adopt([]byte("{}")) // that text is valid
+	}
 }
 
 // queueEnd returns the offset after the last message of a queue.
@@ -189,6 +198,9 @@ func (svc *Service) TakeOver(replication.Status) {
 		patience = lockMaxLive
 	}
 	svc.Locks.takeOver(patience)
+	if reign := svc.ownReign(); svc.InPair() && !reign.lossless && !reign.resumed {
+		svc.tables.Renew()
+	}
 }
 
 // Resign implements [feature.Feature].

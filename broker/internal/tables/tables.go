@@ -63,6 +63,7 @@ type keptTable struct {
 	failing atomic.Pointer[error] // why the store could not deliver records at the last attempt
 	applied atomic.Int64          // the queue offset up to which this node has followed
 	reseal  atomic.Bool           // the log has the table, and not sealed with this node's secret
+	renew   atomic.Bool           // see [Log.Renew]
 
 	open openWrites // under the saver's lock, or turn
 
@@ -175,7 +176,7 @@ func (l *Log) write(t *keptTable, take, encode func() []byte) error {
 	change := take()
 	t.open.promised = t.open.promised || t.spec.Confirmed || t.spec.ConfirmedWhole && change == nil
 	var err error
-	switch inherited := t.Elsewhere.Load() && !t.open.whole; {
+	switch inherited := (t.Elsewhere.Load() || t.renew.Load()) && !t.open.whole; {
 	case change == nil || inherited || t.Due():
 		t.open.whole = true
 		err = l.append(ctx, t, encode(), true)
@@ -202,6 +203,7 @@ func (l *Log) write(t *keptTable, take, encode func() []byte) error {
 	if t.open.whole {
 		t.inLog()
 		t.reseal.Store(false)
+		t.renew.Store(false)
 		l.release()
 	}
 	t.open = openWrites{}
@@ -366,6 +368,16 @@ func (l *Log) TakeOver() {
 	}
 }
 
+// Renew is called after a promotion. The former master may truncate its newest whole tables after its retention has
+// removed the older ones, so those that it would reset are written whole with the next flush.
+func (l *Log) Renew() {
+	for _, t := range l.all {
+		if _, inLog := t.Begin(); inLog && t.spec.Reset != nil {
+			t.renew.Store(true)
+		}
+	}
+}
+
 // HasText reports whether a table without a saver has been loaded or written.
 func (l *Log) HasText(name string) bool { return l.Table(name).Kept() != nil }
 
@@ -409,7 +421,7 @@ func (l *Log) flushLog() (files bool, err error) {
 		if t.unread.Load() != nil {
 			continue
 		}
-		inherited := t.spec.Eager && t.Elsewhere.Load()
+		inherited := t.spec.Eager && t.Elsewhere.Load() || t.renew.Load()
 		old := l.node.Writes() && (t.Old() || inherited)
 		if old && t.saver != nil {
 			t.saver.Changed()

@@ -286,10 +286,10 @@ func (b *books) meet() {
 			all = false
 		}
 	}
-	if all { // every node has heard of the last promotion
-		b.mu.Lock()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if all && b.w.promoted[leader] { // every node has heard of the last promotion, which may outlast its request
 		clear(b.w.promoted)
-		b.mu.Unlock()
 	}
 }
 
@@ -403,15 +403,9 @@ func (b *books) auditTables(leader *machine) error {
 func (b *books) consume(m *machine) (n int, err error) {
 	for queue := range queues {
 		id := strconv.Itoa(queue)
-		resp, err := b.w.clients.Call(m, request(protocol.RequestQueryConsumerOffset, "consumerGroup", group, "topic", topic, "queueId", id))
+		from, err := b.committed(m, group, queue)
 		if err != nil {
 			return n, err
-		}
-		from := int64(0)
-		if resp.Code == int32(protocol.ResponseSuccess) {
-			if from, err = strconv.ParseInt(resp.GetString("offset"), 10, 64); err != nil {
-				return n, err
-			}
 		}
 		for {
 			all, next, err := b.w.clients.Pull(m, group, topic, queue, from)
@@ -435,9 +429,29 @@ func (b *books) consume(m *machine) (n int, err error) {
 	return n, nil
 }
 
+// committed returns the offset at which a new member of a group begins.
+func (b *books) committed(m *machine, group string, queue int) (int64, error) {
+	resp, err := b.w.clients.Call(m, request(protocol.RequestQueryConsumerOffset, "consumerGroup", group, "topic", topic, "queueId", strconv.Itoa(queue)))
+	if err != nil || resp.Code != int32(protocol.ResponseSuccess) {
+		return 0, err
+	}
+	return strconv.ParseInt(resp.GetString("offset"), 10, 64)
+}
+
+// hasTopic reports whether a node has the topic of the messages. A loss may take it, and the next message creates it again.
+func (w *world) hasTopic(m *machine) bool {
+	b := m.Broker()
+	return b != nil && b.Topics.Get(topic) != nil
+}
+
+// returnTime is how soon after a loss a running consumer must be served, so that the broker moves it back.
+const returnTime = 2 * time.Minute
+
 // follow consumes as a member of a group does that stays: it goes on from its own offsets, and commits them now and then.
+// After returnTime without a pull it is restarted.
 func (b *books) follow(ctx context.Context) {
 	next := [queues]int64{}
+	var served [queues]time.Time
 	var committed time.Time
 	for now := range run.Ticks(ctx, 100*time.Millisecond) {
 		leader := b.w.leader()
@@ -446,9 +460,19 @@ func (b *books) follow(ctx context.Context) {
 		}
 		b.note(leader)
 		for queue := range queues {
+			if now.Sub(served[queue]) >= returnTime {
+				from, err := b.committed(leader, stays, queue)
+				if err != nil {
+					continue
+				}
+				next[queue] = from
+			}
 			all, to, err := b.w.clients.Pull(leader, stays, topic, queue, next[queue])
 			if err != nil {
 				continue
+			}
+			if b.w.hasTopic(leader) {
+				served[queue] = now
 			}
 			if len(all) == 0 && to != next[queue] {
 				b.w.log.note("%s moves the consumer that stays in queue %d from %d to %d", leader.ID, queue, next[queue], to)

@@ -81,9 +81,12 @@ func (s *PopState) saveAck() error {
 // saveState saves a table of consumers. During a change of leader its error makes clients retry, which is safe for
 // their requests.
 func (svc *Service) saveState(s *tables.Saver) error {
+	led := svc.Pops.led.Load()
 	err := s.Save()
 	switch {
 	case !svc.Writes(): // another node leads by now, and may lack the changes
+		return node.ErrNotWriting
+	case svc.Pops.led.Load() != led: // this node has resigned meanwhile, and has read its tables again without them
 		return node.ErrNotWriting
 	case err == nil || reject.Stored(err):
 		return nil

@@ -199,6 +199,7 @@ func (svc *Service) TakeOver(replication.Status) {
 	}
 	svc.Locks.takeOver(patience)
 	if reign := svc.ownReign(); svc.InPair() && !reign.lossless && !reign.resumed {
+		svc.Offsets.clamp(svc.queueEnd) // see resetOffsets
 		svc.tables.Renew()
 	}
 }

@@ -152,7 +152,7 @@ func (svc *Service) bind(inherited int64) []takeover {
 		return t.Pos == promoted
 	}
 	if promoted >= 0 && !promotion.Lossless && !slices.ContainsFunc(takeovers, atPromotion) {
-		takeovers = append(takeovers, takeover{Pos: promoted, long: true})
+		takeovers = append(takeovers, takeover{Pos: promoted, long: promoted < inherited})
 		slices.SortFunc(takeovers, func(x, y takeover) int {
 			return cmp.Compare(x.Pos, y.Pos)
 		})

@@ -506,12 +506,12 @@ func (s *Store) indexHole(
 			}
 			return hole < 0 && ctx.Err() == nil
 		}
-		_, err = reader.Walk(max(before, low), end, false, findKeys)
+		reached, err := reader.Walk(max(before, low), end, false, findKeys)
 		switch {
 		case ctx.Err() != nil:
 			return -1, context.Cause(ctx)
 		case errors.As(err, new(*FileError)):
-			return -1, err
+			return -1, s.heal.AsBadSector(reached, err)
 		case hole >= 0:
 			return hole, nil
 		}

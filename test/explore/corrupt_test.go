@@ -143,6 +143,10 @@ func (w *world) othersHave(m *machine, name string, b []byte, damage fault.Damag
 	if len(w.nodes) == 1 || damage == fault.Deleted && m.Running() {
 		return false
 	}
+	// An asynchronous master does not wait for its slave after a power cut, so the slave's copy of the end is truncated.
+	if w.set.topology == async && !m.Running() && m.Rebooted {
+		return false
+	}
 	for _, o := range w.nodes {
 		if o == m {
 			continue

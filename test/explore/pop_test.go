@@ -33,6 +33,7 @@ type poppers struct {
 
 	mu     sync.Mutex
 	of     map[string]*promised // by the place of a message, and its body
+	bodies map[[3]int64]string  // by queue, offset and time of a delivery
 	broken error                // the first promise that was
 }
 
@@ -56,7 +57,7 @@ type hand struct {
 }
 
 func newPoppers(w *world) *poppers {
-	return &poppers{w: w, of: map[string]*promised{}}
+	return &poppers{w: w, of: map[string]*promised{}, bodies: map[[3]int64]string{}}
 }
 
 func (p *poppers) start(seed uint64) {
@@ -224,6 +225,13 @@ func (p *poppers) pop(leader *machine, invisible, poll time.Duration, more ...st
 		at := time.UnixMilli(h.PopTime)
 		p.judge(&got, at, leader)
 		p.mu.Lock()
+		// Two masters that pop in one millisecond give out the same receipt: its acknowledgement ends either message.
+		delivery := [3]int64{int64(got.queue), got.offset, h.PopTime}
+		if twin, ok := p.bodies[delivery]; ok && twin != got.body {
+			p.w.books.finish(popGroup, twin)
+			p.w.books.finish(popGroup, got.body)
+		}
+		p.bodies[delivery] = got.body
 		s := p.of[got.place]
 		s.times++
 		if !at.Before(s.at) {

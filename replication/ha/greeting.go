@@ -70,6 +70,17 @@ func (s *Service) greetAll(ctx context.Context, addrs []string) (all []sighting)
 	return all
 }
 
+// ownSide describes the log of a starting master for [decide].
+func (s *Service) ownSide() side {
+	me := side{Hello: s.identity()}
+	me.Min = s.Min()
+	me.End = s.Written()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	me.Group = s.rec.Group
+	return me
+}
+
 // greetAtStart returns a node that outranks this master, or nil. Of one that is only ahead, it saves that this log has lost
 // its end. Neither the name servers nor the nodes delay a start by more than HoldOff.
 func (s *Service) greetAtStart(ctx context.Context) (*role.Master, error) {
@@ -83,12 +94,9 @@ func (s *Service) greetAtStart(ctx context.Context) (*role.Master, error) {
 	defer cancel()
 	others := s.greetAll(soon, s.listedOthers())
 
-	me := side{Hello: s.identity()}
-	me.Min = s.Min()
-	me.End = s.Written()
+	me := s.ownSide()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	me.Group = s.rec.Group
 	for _, g := range others {
 		emptied := me.Group == 0 && me.empty()
 		switch got := decide(me, g.side); {

@@ -142,12 +142,9 @@ func (s *Service) checkEnd(peer side) error {
 	if s.state().Phase != failover.Starting {
 		return nil
 	}
-	me := side{Hello: s.identity()}
-	me.Min = s.Min()
-	me.End = s.Written()
+	me := s.ownSide()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	me.Group = s.rec.Group
 	if !s.provesLossLocked(decide(me, peer)) {
 		return nil
 	}

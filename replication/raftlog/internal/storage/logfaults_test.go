@@ -86,10 +86,12 @@ func TestDiskFull(t *testing.T) {
 		var err error
 		for ; err == nil && index < 1000; index++ {
 			b := s.Batch()
-			require.NoError(t, b.Add(&engine.Append{Record: record("T", 0, make([]byte, 3000)), Done: func(*engine.Append) {}}))
+			done := make(chan error, 1)
+			require.NoError(t, b.Add(&engine.Append{Record: record("T", 0, make([]byte, 3000)), Done: func(a *engine.Append) { done <- a.Err }}))
 			err = s.StoreLog(&raft.Log{Index: index, Term: 1, Data: b.Token()})
-			if err != nil {
-				require.Len(t, b.Abandon(), 1)
+			// The dispatcher takes space too, so the disk may be full before the frame or after it, at its index entry.
+			if err != nil && len(b.Abandon()) == 0 {
+				require.Error(t, <-done, "the engine has taken the append, and must fail it")
 			}
 			b.Free()
 		}

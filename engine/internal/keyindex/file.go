@@ -108,19 +108,19 @@ func createIndexFile(
 		x.head.EndTime = after.EndTime
 		x.head.BeginOffset = after.EndOffset
 		x.head.EndOffset = after.EndOffset
-
-		// Write the head at once. Apache skips the records before the end of its newest file, so with an empty head
-		// it would index again all that it replays after a crash.
-		//
-		// But if the files before this one are not finished by then, it must not outlive them. While the clock does
-		// not advance, the checkpoint has their end time, so the head on disk gets a later one.
-		head := x.head
-		head.EndTime++
-		if err := x.writeHead(head); err != nil {
-			return nil, errors.Join(err, f.Close(), fsys.Remove(name))
-		}
-		x.headWritten = x.head
 	}
+
+	// Write the head at once. Apache skips the records before the end of its newest file, so with an empty head it would
+	// index again all that it replays after a crash.
+	//
+	// But Apache must drop the file until it is finished: it may have slots that its head does not count, and the files
+	// before it may be unfinished too. The checkpoint has their end time, or 0, so the head on disk gets a later one.
+	head := x.head
+	head.EndTime++
+	if err := x.writeHead(head); err != nil {
+		return nil, errors.Join(err, f.Close(), fsys.Remove(name))
+	}
+	x.headWritten = x.head
 	return x, nil
 }
 

@@ -344,39 +344,51 @@ func TestIndexSlots(t *testing.T) {
 	require.NoError(t, x.f.Close())
 }
 
-// TestIndexDescribesNothingUnsaved proves the rule that keeps an Apache broker right after our
-// crash: files whose slots are not on disk end after the time that the checkpoint names.
+// TestIndexDescribesNothingUnsaved proves the rule that keeps an Apache broker right after we were killed, before
+// any call: a file whose slots do not match its head ends after the time that the checkpoint names.
 func TestIndexDescribesNothingUnsaved(t *testing.T) {
-	fs := vfstest.NewHeap()
-	require.NoError(t, fs.MkdirAll(testIndexDir, 0o755))
-	x := New(Options{FS: fs, Dir: testIndexDir, SumsDir: testSumsDir, Slots: 10, MaxEntries: 10, Clock: time.Now})
-	require.NoError(t, x.Load(context.Background(), true, 0))
-	for i := range int64(25) {
-		require.NoError(t, putRecord(x, keyedRecord("T", i*100, 1_700_000_000_000+i*1000, "", "k")))
-		if i%4 == 3 {
-			require.NoError(t, x.Checkpoint(context.Background()))
+	// A file has 9 entries, so with 12 the first one is full before its first checkpoint.
+	for _, perCheckpoint := range []int64{4, 12} {
+		heap := vfstest.NewHeap()
+		require.NoError(t, heap.MkdirAll(testIndexDir, 0o755))
+		fs := vfstest.NewFaulty(heap)
+		x := New(Options{FS: fs, Dir: testIndexDir, SumsDir: testSumsDir, Slots: 10, MaxEntries: 10, Clock: time.Now})
+		require.NoError(t, x.Load(context.Background(), true, 0))
+		stamp := int64(0)
+		kept := func(before string) (files int) {
+			for i, e := range enginetest.List(t, heap, testIndexDir) {
+				b := enginetest.ReadWhole(t, heap, testIndexDir+"/"+e.Name())
+				if len(b) == 0 {
+					continue // not sized yet
+				}
+				head, err := format.ParseIndexHeader(b)
+				require.NoError(t, err)
+				if head.EndTime > stamp {
+					continue
+				}
+				used := int32(0)
+				for slot := range int32(10) {
+					if binary.BigEndian.Uint32(b[40+4*slot:]) != 0 {
+						used++
+					}
+				}
+				require.Equal(t, head.UsedSlots, used, "file %d before %s", i, before)
+				files++
+			}
+			return files
 		}
-	}
-	stamp := x.SafeIndexTime()
-	entries := enginetest.List(t, fs, testIndexDir)
-	require.Len(t, entries, 3)
-	for i, e := range entries {
-		b := enginetest.ReadWhole(t, fs, testIndexDir+"/"+e.Name())
-		head, err := format.ParseIndexHeader(b)
-		require.NoError(t, err)
-		used := int32(0)
-		for slot := range int32(10) {
-			if binary.BigEndian.Uint32(b[40+4*slot:]) != 0 {
-				used++
+		fs.Before(func(c vfstest.Call) { kept(c.String()) })
+		for i := range int64(25) {
+			require.NoError(t, putRecord(x, keyedRecord("T", i*100, 1_700_000_000_000+i*1000, "", "k")))
+			if (i+1)%perCheckpoint == 0 {
+				require.NoError(t, x.Checkpoint(context.Background()))
+				stamp = x.SafeIndexTime()
 			}
 		}
-		if head.EndTime <= stamp {
-			require.Equal(t, head.UsedSlots, used, "file %d", i)
-		} else {
-			require.Zero(t, used, "file %d", i)
-		}
+		require.Len(t, enginetest.List(t, heap, testIndexDir), 3)
+		require.Equal(t, 2, kept("the end"))
+		require.NoError(t, x.Close())
 	}
-	require.NoError(t, x.Close())
 }
 
 // TestIndexPowerCut proves that a power cut before any call of a checkpoint leaves an index that has

@@ -161,6 +161,64 @@ func TestFilesOutliveTruncatedLog(t *testing.T) {
 	}
 }
 
+// lateQueues is a log whose hidden end has just been shown: its queues are empty until somebody waits for them.
+type lateQueues struct {
+	*replication.Plain
+	caughtUp atomic.Bool
+}
+
+func (l *lateQueues) Dispatched() int64 {
+	if !l.caughtUp.Load() {
+		return 0
+	}
+	return l.Plain.Dispatched()
+}
+
+func (l *lateQueues) QueueRange(topic string, queue int32) (low, high int64, ok bool) {
+	if !l.caughtUp.Load() {
+		return 0, 0, false
+	}
+	return l.Plain.QueueRange(topic, queue)
+}
+
+func (l *lateQueues) WaitDispatchedPos(ctx context.Context, pos int64) error {
+	l.caughtUp.Store(true)
+	return l.Plain.WaitDispatchedPos(ctx, pos)
+}
+
+// Proves that a start does not take records for lost that the queues do not have yet: an older file does not replace
+// them, and a corrupt one does not stop the start.
+func TestLoadBeforeDispatch(t *testing.T) {
+	const file = "/store/config/topics.json"
+	sound := vfstest.NewHeap()
+	b, p := lazyBroker(t, sound)
+	p.require(p.call(topicRequest("Older")), protocol.ResponseSuccess)
+	require.NoError(t, stopBroker(b))
+	older := readText(t, sound, file)
+	b, p = lazyBroker(t, sound)
+	p.require(p.call(topicRequest("Newer")), protocol.ResponseSuccess)
+	require.NoError(t, stopBroker(b))
+
+	open := func(ctx context.Context, o engine.Options, events replication.Events) (Store, error) {
+		s, err := engine.Open(ctx, o)
+		if err != nil {
+			return nil, err
+		}
+		return &lateQueues{Plain: replication.NewPlain(s, events)}, nil
+	}
+	for name, text := range map[string][]byte{"older": older, "corrupt": []byte("noise")} {
+		t.Run(name, func(t *testing.T) {
+			disk := sound.KillImage()
+			writeText(t, disk, file, text)
+			writeText(t, disk, file+".bak", text)
+			var log complaints
+			b := startBroker(t, Options{FS: disk, Open: open, Logger: log.logger(), Settings: settings(t, "/store")})
+			require.NotNil(t, b.Topics.Get("Newer"))
+			require.Zero(t, log.count("the log has lost"), log.String())
+		})
+	}
+}
+
 // lossyLog fails the reads of one record of a table.
 type lossyLog struct {
 	*replication.Plain

@@ -239,8 +239,14 @@ func (l *Log) join(t *keptTable, s *savedTable) (got *loadedTable, err error) {
 // outlivesLog reports whether a file has changes that the log has lost with its end, by a power cut or a repair of the
 // store, and that no leader will send again.
 func (l *Log) outlivesLog(t *keptTable, from *Origin) bool {
-	hidden := from.Pos >= l.node.Store.Max() && from.Pos < l.node.Store.Status().Written
-	return !l.HasLeader() && !hidden && t.Ahead(from.Mark)
+	comes := from.Pos >= l.readableEnd() && from.Pos < l.node.Store.Status().Written
+	return !l.HasLeader() && !comes && t.Ahead(from.Mark)
+}
+
+// readableEnd returns the position up to which the queues have the log. Later records are hidden, or were shown a moment
+// ago. They are applied before this node changes a table.
+func (l *Log) readableEnd() int64 {
+	return min(l.node.Store.Max(), l.node.Store.Dispatched())
 }
 
 // HasLeader reports whether the log of this node is, or may become, a copy of another node's.
@@ -250,9 +256,9 @@ func (l *Log) HasLeader() bool {
 }
 
 // logHasAll reports whether this broker has kept its tables in this log before. A table without a record there has then
-// never changed, and its file has nothing that the defaults lack. Records that are still hidden are read later.
+// never changed, and its file has nothing that the defaults lack.
 func (l *Log) logHasAll() bool {
-	if l.node.Store.Max() < l.node.Store.Status().Written {
+	if l.readableEnd() < l.node.Store.Status().Written {
 		return true
 	}
 	if l.node.Can.State.Recovery().Adopted {

@@ -86,6 +86,7 @@ func TestFilesGiveWayToTheLog(t *testing.T) {
 		{"bit in a value", change(file, replace(`"0":2`, `"0":3`)), 1},
 		{"bit in the member's name", change(file, replace(`tableLog`, `tableLof`)), 1},
 		{"bit in the backup", change(file+".bak", replace(`"0":`, `"1":`)), 1},
+		{"another document and zeros", change(file, func(b []byte) []byte { return append([]byte("{}"), zero(b[2:])...) }), 1},
 		{"older version", change(file, func([]byte) []byte { return older }), 0},
 		{"deleted", func(t *testing.T, disk *vfstest.Faulty) { require.NoError(t, disk.Remove(file)) }, 1},
 		{"interrupted save", func(t *testing.T, disk *vfstest.Faulty) { require.NoError(t, disk.Rename(file, file+".tmp")) }, 0},

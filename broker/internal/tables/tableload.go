@@ -2,7 +2,6 @@ package tables
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -57,9 +56,6 @@ func (l *Log) readSaved(name string) (*savedTable, error) {
 	var text []byte
 	if s.file.Err == nil {
 		text, s.from, s.file.Err = ReadTableFile(name, s.file.Text)
-	}
-	if s.file.Err == nil && s.from == nil && l.Table(name).spec.Strict && !json.Valid(text) {
-		s.file.Err = ErrChecksum
 	}
 	if s.backup.Err == nil {
 		older, from, err := ReadTableFile(name, s.backup.Text)

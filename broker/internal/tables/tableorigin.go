@@ -103,6 +103,9 @@ func ReadTableFile(name string, doc []byte) (text []byte, from *Origin, err erro
 		return text, from, nil
 	case ownFile != nil || originTraces.Match(doc[max(len(doc)-originBytes, 0):]):
 		return nil, nil, ErrChecksum
+	case bytes.IndexByte(doc, 0) >= 0:
+		// DecodeBody would accept zeros after a document, but neither a broker nor an editor writes them.
+		return nil, nil, errors.New("it contains zero bytes")
 	}
 	return text, nil, protocol.DecodeBody(text, &struct{}{})
 }

@@ -27,8 +27,6 @@ type Spec struct {
 	Backed func() bool
 	// OwnFile is set if the feature writes the file itself, because that has more than the log.
 	OwnFile bool
-	// Strict is set if the table is read as standard JSON. A file that is not counts as corrupt.
-	Strict bool
 	// Secret is set if the table is encrypted in the log.
 	Secret bool
 	// Joined is set if a whole table and the changes after it are applied in one step, because clients would miss

@@ -72,7 +72,6 @@ func New(n *node.Node, log *tables.Log, meta *metadata.Service, members *clients
 		Reset:      func() { _ = svc.follow([]byte("{}")) }, // that text has no damage
 		Confirmed:  true,
 		Progress:   true,
-		Strict:     true,
 		LossEffect: "the newest objects in the bucket are uploaded again",
 	})
 	return svc

@@ -63,7 +63,7 @@ type keptTable struct {
 	failing atomic.Pointer[error] // why the store could not deliver records at the last attempt
 	applied atomic.Int64          // the queue offset up to which this node has followed
 	reseal  atomic.Bool           // the log has the table, and not sealed with this node's secret
-	renew   atomic.Bool           // see [Log.Renew]
+	renew   atomic.Int64          // counts the calls of [Log.Rewrite] until a whole table is in the log
 
 	open openWrites // under the saver's lock, or turn
 
@@ -75,9 +75,10 @@ type keptTable struct {
 
 // openWrites describes the writes of a table since the last one that succeeded.
 type openWrites struct {
-	failed   bool // there are some
-	whole    bool // one had the whole table
-	promised bool // one must survive a power cut
+	failed   bool  // there are some
+	whole    bool  // one had the whole table
+	renew    int64 // of the table, at that write: a later Rewrite needs another one
+	promised bool  // one must survive a power cut
 }
 
 // inLog notes that the log has the table as it is here.
@@ -176,9 +177,11 @@ func (l *Log) write(t *keptTable, take, encode func() []byte) error {
 	change := take()
 	t.open.promised = t.open.promised || t.spec.Confirmed || t.spec.ConfirmedWhole && change == nil
 	var err error
-	switch inherited := (t.Elsewhere.Load() || t.renew.Load()) && !t.open.whole; {
-	case change == nil || inherited || t.Due():
+	renew := t.renew.Load()
+	switch inherited := t.Elsewhere.Load() && !t.open.whole; {
+	case change == nil || inherited || renew != t.open.renew || t.Due():
 		t.open.whole = true
+		t.open.renew = renew
 		err = l.append(ctx, t, encode(), true)
 	case len(change) > 0:
 		err = l.append(ctx, t, change, false)
@@ -203,7 +206,7 @@ func (l *Log) write(t *keptTable, take, encode func() []byte) error {
 	if t.open.whole {
 		t.inLog()
 		t.reseal.Store(false)
-		t.renew.Store(false)
+		t.renew.CompareAndSwap(t.open.renew, 0)
 		l.release()
 	}
 	t.open = openWrites{}
@@ -373,10 +376,13 @@ func (l *Log) TakeOver() {
 func (l *Log) Renew() {
 	for _, t := range l.all {
 		if _, inLog := t.Begin(); inLog && t.spec.Reset != nil {
-			t.renew.Store(true)
+			l.Rewrite(t.name)
 		}
 	}
 }
+
+// Rewrite has a table written whole, with its next change or the next flush.
+func (l *Log) Rewrite(name string) { l.Table(name).renew.Add(1) }
 
 // HasText reports whether a table without a saver has been loaded or written.
 func (l *Log) HasText(name string) bool { return l.Table(name).Kept() != nil }
@@ -421,7 +427,7 @@ func (l *Log) flushLog() (files bool, err error) {
 		if t.unread.Load() != nil {
 			continue
 		}
-		inherited := t.spec.Eager && t.Elsewhere.Load() || t.renew.Load()
+		inherited := t.spec.Eager && t.Elsewhere.Load() || t.renew.Load() > 0
 		old := l.node.Writes() && (t.Old() || inherited)
 		if old && t.saver != nil {
 			t.saver.Changed()

@@ -144,7 +144,8 @@ func (w *world) othersHave(m *machine, name string, b []byte, damage fault.Damag
 		return false
 	}
 	// An asynchronous master does not wait for its slave after a power cut, so the slave's copy of the end is truncated.
-	if w.set.topology == async && !m.Running() && m.Rebooted {
+	mayLead := m == w.nodes[0] || w.promoted[m]
+	if w.set.topology == async && mayLead && !m.Running() && m.Rebooted && m.endsWith(name) {
 		return false
 	}
 	for _, o := range w.nodes {
@@ -157,6 +158,14 @@ func (w *world) othersHave(m *machine, name string, b []byte, damage fault.Damag
 		}
 	}
 	return true
+}
+
+// endsWith reports whether no later segment has records.
+func (m *machine) endsWith(segment string) bool {
+	return !slices.ContainsFunc(filesBelow(m.Disk, m.logDir()), func(name string) bool {
+		b, _ := vfs.ReadFile(m.Disk, name) // what cannot be read does not continue the log
+		return name > segment && len(bytes.TrimRight(b, "\x00")) > 0
+	})
 }
 
 func (m *machine) logDir() string {

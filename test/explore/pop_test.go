@@ -33,8 +33,14 @@ type poppers struct {
 
 	mu     sync.Mutex
 	of     map[string]*promised // by the place of a message, and its body
-	bodies map[[3]int64]string  // by queue, offset and time of a delivery
+	given  map[[3]int64]given   // by queue, offset and time of a delivery
 	broken error                // the first promise that was
+}
+
+// given is a message that a node has delivered.
+type given struct {
+	body string
+	by   *machine
 }
 
 // promised is what the group was promised of a message.
@@ -57,7 +63,7 @@ type hand struct {
 }
 
 func newPoppers(w *world) *poppers {
-	return &poppers{w: w, of: map[string]*promised{}, bodies: map[[3]int64]string{}}
+	return &poppers{w: w, of: map[string]*promised{}, given: map[[3]int64]given{}}
 }
 
 func (p *poppers) start(seed uint64) {
@@ -227,11 +233,11 @@ func (p *poppers) pop(leader *machine, invisible, poll time.Duration, more ...st
 		p.mu.Lock()
 		// Two masters that pop in one millisecond give out the same receipt: its acknowledgement ends either message.
 		delivery := [3]int64{int64(got.queue), got.offset, h.PopTime}
-		if twin, ok := p.bodies[delivery]; ok && twin != got.body {
-			p.w.books.finish(popGroup, twin)
+		if twin, ok := p.given[delivery]; ok && twin.by != leader && twin.body != got.body {
+			p.w.books.finish(popGroup, twin.body)
 			p.w.books.finish(popGroup, got.body)
 		}
-		p.bodies[delivery] = got.body
+		p.given[delivery] = given{got.body, leader}
 		s := p.of[got.place]
 		s.times++
 		if !at.Before(s.at) {

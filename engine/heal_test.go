@@ -425,6 +425,34 @@ func TestBadSectorAtStart(t *testing.T) {
 	})
 }
 
+// Without a state file a start reads more of the log: for lost keys if there are any, and to write it again. Its refusal
+// has the cure, too.
+func TestBadSectorWithoutState(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		for _, property := range []string{message.PropKeys, "note"} {
+			heap := vfstest.NewHeap()
+			o, _ := healing(heap)
+			s := open(t, o)
+			rec, err := message.AppendRecord(nil, &message.Message{
+				Topic: "T", BornHost: bornHost, StoreHost: storeHost, Body: make([]byte, 1000),
+				Properties: message.AppendProperty(message.Properties(nil), property, "k"),
+			})
+			require.NoError(t, err)
+			for range 40 {
+				mustAppend(t, s, bytes.Clone(rec))
+			}
+			require.NoError(t, s.Close())
+
+			require.NoError(t, heap.Remove(o.Dir+"/rmq/state"))
+			o.FS = vfstest.NewFaulty(heap, vfstest.Rule{
+				Op: vfs.OpRead, Match: segmentName(0), Err: vfs.ErrIO, Sector: true, Offset: 14 << 10,
+			})
+			_, err = Open(t.Context(), o)
+			require.ErrorContains(t, err, "mqadmin store repair", property)
+		}
+	})
+}
+
 // The zeros of a bad page over the end of a record do not make it a sound one without a checksum.
 func TestRepairTakesNoZeroedEnd(t *testing.T) {
 	withSample(t, func(t *testing.T, sm *sample) {

@@ -2,9 +2,11 @@ package commitlog
 
 import (
 	"bytes"
+	"errors"
 
 	"rmq/engine/internal/disk"
 	"rmq/engine/mappedfile"
+	"rmq/internal/vfs"
 )
 
 // WriteAgain rewrites [from, end) with its own bytes. The page cache proves nothing about them: after a sync that
@@ -21,7 +23,9 @@ func (l *CommitLog) WriteAgain(from, end int64) error {
 			return nil
 		}
 		b := buf[:min(int64(len(buf)), end-from, m.End()-from)]
-		if _, err := m.ReadAt(b, from); err != nil {
+		if n, err := m.ReadAt(b, from); errors.Is(err, vfs.ErrIO) {
+			return &disk.CorruptionError{Path: l.SegmentPath(from), Offset: from + int64(n), What: "the disk cannot read it", Err: err}
+		} else if err != nil {
 			return err
 		}
 		if err := rewriteData(m, b, from); err != nil {

@@ -373,13 +373,14 @@ func TestYieldRests(t *testing.T) {
 }
 
 // Proves that a promoted slave writes the offsets whole: its former master may have only a copy that it now truncates.
+// None of them is beyond the end of its queue.
 func TestPromotionRenewsTables(t *testing.T) {
 	t.Parallel()
 	dir, ha := t.TempDir(), strconv.Itoa(ports(t))
 	master := startBroker(t, Options{Settings: settings(t, path.Join(dir, "m"), "brokerRole=ASYNC_MASTER", "haListenPort="+ha)})
 	slave := startBroker(t, Options{Settings: settings(t, path.Join(dir, "s"), "brokerRole=SLAVE", "brokerId=1", "haMasterAddress=127.0.0.1:"+ha)})
 	connect(t, master).send("T", 0, "x")
-	master.Offsets.Commit([]byte("G"), []byte("T"), 0, 1)
+	master.Offsets.Commit([]byte("G"), []byte("T"), 0, 5)
 	require.NoError(t, master.saveTables())
 	require.Eventually(t, func() bool { return slave.Offsets.Offsets("G", "T") != nil }, eventually, time.Millisecond)
 
@@ -389,4 +390,5 @@ func TestPromotionRenewsTables(t *testing.T) {
 		pos, _ := slave.tables.Table(clients.OffsetsName).Begin()
 		return pos >= report.End
 	}, eventually, time.Millisecond)
+	require.EqualValues(t, 1, committed(slave))
 }

@@ -221,10 +221,6 @@ func (s *PopState) NotReady() *reject.Error {
 // takeOver is called when this node begins to lead, before it serves clients. The previous leader was alive when it
 // wrote its last record of this table, so only the answers from shortly before that are in doubt.
 func (s *PopState) takeOver() {
-	// A request may have outlasted an earlier lead. The log has overtaken its change, which would reopen messages.
-	if len(s.Table.Changes()) > 0 {
-		s.svc.tables.Rewrite(PopName)
-	}
 	s.Table.FallBack(func(k pop.Key) (int64, bool) {
 		return s.svc.clients.Offsets.Query([]byte(k.Group), []byte(k.Topic), k.ID)
 	})

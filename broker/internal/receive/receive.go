@@ -172,7 +172,15 @@ func (svc *Service) Arrive(a *engine.Arrival) (waiting bool) {
 }
 
 // TakeOver implements [feature.Feature].
-func (svc *Service) TakeOver(replication.Status) { svc.Pops.takeOver() }
+func (svc *Service) TakeOver(replication.Status) {
+	// A request may have outlasted an earlier lead. The log has overtaken its lines, which would undo later changes.
+	for name, lines := range map[string][]byte{PopName: svc.Pops.Table.Changes(), liteName: svc.Lites.subs.Changes()} {
+		if len(lines) > 0 {
+			svc.tables.Rewrite(name)
+		}
+	}
+	svc.Pops.takeOver()
+}
 
 // RoleChanged implements [feature.Feature].
 func (svc *Service) RoleChanged(st replication.Status) {

@@ -68,11 +68,7 @@ func eachLine(text []byte, f func(number int, line rawLine) error) error {
 	isUTF8 := !marked && utf8.Valid(text)
 	lines := splitLines(string(text))
 	for i, line := range lines {
-		if marked {
-			lines[i] = strings.ToValidUTF8(line, "\uFFFD")
-		} else if !utf8.ValidString(line) {
-			lines[i] = fromWindows(line)
-		}
+		lines[i] = decodeLine(line, marked)
 	}
 
 	for first, s := range logicalLines(lines) {
@@ -83,6 +79,17 @@ func eachLine(text []byte, f func(number int, line rawLine) error) error {
 		}
 	}
 	return nil
+}
+
+// decodeLine returns a line as UTF-8. marked says that its text begins with the mark of UTF-8.
+func decodeLine(line string, marked bool) string {
+	switch {
+	case utf8.ValidString(line):
+		return line
+	case marked:
+		return strings.ToValidUTF8(line, "\uFFFD")
+	}
+	return fromWindows(line)
 }
 
 // splitLines cuts s after each LF, CRLF and CR.
@@ -148,6 +155,9 @@ func Rewrite(text []byte, changes []Change) ([]byte, error) {
 
 	rest, marked := bytes.CutPrefix(text, []byte(utf8Mark))
 	lines := splitLines(string(rest))
+	continued := func(line string) bool {
+		return continues(strings.TrimRight(decodeLine(line, marked), "\r\n"))
+	}
 	var appended []byte
 	for _, c := range changes {
 		line := AppendProperty(nil, c.Key, c.New)
@@ -165,7 +175,7 @@ func Rewrite(text []byte, changes []Change) ([]byte, error) {
 
 		// Empty its lines, continuation lines included. They stay in the slice, so that the numbers in props still fit.
 		for i := last; ; i++ {
-			more := i+1 < len(lines) && continues(strings.TrimRight(lines[i], "\r\n"))
+			more := i+1 < len(lines) && continued(lines[i])
 			lines[i] = ""
 			if !more {
 				break
@@ -180,7 +190,7 @@ func Rewrite(text []byte, changes []Change) ([]byte, error) {
 		if !strings.HasSuffix(out, "\n") {
 			out += "\n" // also after a CR, which would take the next LF as its own
 		}
-		if continues(strings.TrimRight(left[len(left)-1], "\r\n")) {
+		if continued(left[len(left)-1]) {
 			out += "\n" // or the next line would continue it
 		}
 	}

@@ -106,6 +106,8 @@ func FuzzRewrite(f *testing.F) {
 	f.Add([]byte("a=1\r\n# b\nb=2\\\n 3\na=4"), "a", "x y")
 	f.Add([]byte("\xef\xbb\xbfk=\\"), "b", " ")
 	f.Add([]byte("a=1\\\r"), "b", "2")
+	f.Add([]byte("a=1\\\xa0"), "b", "2") // a blank of Windows-1252
+	f.Add([]byte("a=1\\\xa0\nb=2"), "a", "3")
 	f.Fuzz(func(t *testing.T, text []byte, key, value string) {
 		key, value = strings.ToValidUTF8(key, ""), strings.ToValidUTF8(value, "")
 		want, err := config.ParseProperties(text)

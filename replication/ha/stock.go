@@ -184,7 +184,8 @@ func (s *Service) followStock(ctx context.Context, c *peerConn) error {
 	}
 	s.mu.Lock()
 	s.mClientSent = false
-	s.mOld = true
+	// Silence may come from a slow master of ours, whose tables must not replace those in a log of ours.
+	s.mOld = s.mOld || s.rec.Group == 0
 	s.mStock = true
 	s.mu.Unlock()
 
@@ -227,11 +228,17 @@ func (s *Service) followStock(ctx context.Context, c *peerConn) error {
 		if _, err := io.ReadFull(c.br, head[:]); err != nil {
 			return err
 		}
+		if binary.BigEndian.Uint32(head[:]) == frameMagic {
+			return fmt.Errorf("its greeting took longer than %v: the master or the link is slow", greetingTime)
+		}
 		pos, n, err := parseStockHeader(head[:])
 		if err != nil {
 			return err
 		}
 		c.heard.Store(s.hops.now())
+		s.mu.Lock()
+		s.mOld = true
+		s.mu.Unlock()
 
 		body, err := c.readBody(n)
 		if err != nil {

@@ -210,6 +210,30 @@ func TestForgedStockSlave(t *testing.T) {
 	require.Equal(t, 1, strings.Count(strict.log.String(), "name its address in haStockPeers"), "it comes again four times a second")
 }
 
+// Proves that a node with a log of ours asks a silent master for its tables only once that has spoken as Apache's.
+func TestSilenceReplacesNoTables(t *testing.T) {
+	old := master(t, nil)
+	end := old.s.Written()
+	old.close()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	s := newNode(t, "a:1", both(speakStock, func(o *Options) { o.Slave, o.Master = true, ln.Addr().String() }))
+	s.heap = old.heap
+	s.open()
+	conn, err := ln.Accept()
+	require.NoError(t, err)
+	require.NoError(t, ln.Close())
+	require.NoError(t, conn.SetDeadline(time.Now().Add(soon)))
+	_, err = io.ReadFull(conn, make([]byte, stockReportBytes))
+	require.NoError(t, err)
+	require.False(t, s.s.OldNodes())
+
+	_, err = conn.Write(appendStockHeader(nil, end, 0))
+	require.NoError(t, err)
+	eventually(t, s.s.OldNodes, "the tables are wanted")
+	require.NoError(t, conn.Close())
+}
+
 // Proves that what no Apache master sends ends the connection with a line that says why, and nothing of it is in the log
 // of the slave; and that a body costs memory as it comes, not as it is announced.
 func TestForgedStockMaster(t *testing.T) {
@@ -224,6 +248,7 @@ func TestForgedStockMaster(t *testing.T) {
 		"too long":     {appendStockHeader(nil, 0, stockMaxBody+1), ErrTooLong.Error()},
 		"short body":   {append(appendStockHeader(nil, 0, stockMaxBody), make([]byte, 100)...), io.ErrUnexpectedEOF.Error()},
 		"beyond":       {append(appendStockHeader(nil, 1<<20, 3), "abc"...), "the Apache master is at 1048576, this log ends at"},
+		"greeting":     {[]byte("RMQH\x01\x01\x00\x00\x00\x00\x00\x00"), "its greeting took longer than"},
 		"before":       {append(appendStockHeader(nil, 1, 3), "abc"...), "the Apache master is at 1, this log ends at"},
 	}
 	for name, c := range cases {

@@ -174,8 +174,9 @@ func (svc *Service) Arrive(a *engine.Arrival) (waiting bool) {
 // TakeOver implements [feature.Feature].
 func (svc *Service) TakeOver(replication.Status) {
 	// A request may have outlasted an earlier lead. The log has overtaken its lines, which would undo later changes.
-	for name, lines := range map[string][]byte{PopName: svc.Pops.Table.Changes(), liteName: svc.Lites.subs.Changes()} {
-		if len(lines) > 0 {
+	// A node that only begins a new epoch has followed nobody, and requests wait for its lines.
+	for name, take := range map[string]func() []byte{PopName: svc.Pops.Table.Changes, liteName: svc.Lites.subs.Changes} {
+		if !svc.Writes() && len(take()) > 0 {
 			svc.tables.Rewrite(name)
 		}
 	}

@@ -265,6 +265,17 @@ func (b *books) excuseEmptied() (found bool) {
 	return found
 }
 
+var resignationLine = regexp.MustCompile(`time=(\S+) level=WARN msg="this master resigns`)
+
+// noteResignations adds the failovers of a pair to the shocks. Slow disks delay them beyond what an event can expect.
+func (b *books) noteResignations() {
+	for _, line := range resignationLine.FindAllStringSubmatch(b.w.log.String(), -1) {
+		if at, err := time.Parse(time.RFC3339, line[1]); err == nil {
+			b.shocks = append(b.shocks, shock{at, progressPeriod})
+		}
+	}
+}
+
 // meet notes which nodes have everything again.
 func (b *books) meet() {
 	leader := b.w.leader()
@@ -288,7 +299,7 @@ func (b *books) meet() {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if all && b.w.promoted[leader] { // every node has heard of the last promotion, which may outlast its request
+	if all && leader == b.w.lastPromoted { // every node has heard of the last promotion, which may outlast its request
 		clear(b.w.promoted)
 	}
 }
@@ -322,6 +333,7 @@ func (b *books) audit() error {
 	leader := b.w.leader()
 	found := ledger.Found{}
 	emptied := b.excuseEmptied()
+	b.noteResignations()
 	for queue := range queues {
 		all, err := b.read(leader, topic, queue)
 		if err != nil {

@@ -257,12 +257,15 @@ func (w *world) promote() error {
 	w.books.beforePromotion(m)
 	w.books.mu.Lock()
 	w.promoted[m] = true
+	earlier := w.lastPromoted
+	w.lastPromoted = m
 	w.books.mu.Unlock()
 	resp, err := w.clients.Call(m, request(protocol.RequestPromoteReplica, "acceptLoss", "true"))
 	w.log.note("%s is promoted: %v %v", m.ID, resp, err)
 	if err == nil && resp.Code != int32(protocol.ResponseSuccess) {
 		w.books.mu.Lock()
 		delete(w.promoted, m)
+		w.lastPromoted = earlier
 		w.books.mu.Unlock()
 	}
 	return nil

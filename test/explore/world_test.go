@@ -28,24 +28,25 @@ var (
 
 // world is the nodes of one broker name, and a machine with their clients.
 type world struct {
-	set      switches
-	rng      *rand.Rand
-	cluster  *sim.Cluster
-	nodes    []*machine
-	ended    []*machine        // those that do not run, the first that ended first
-	promoted map[*machine]bool // slaves that an operator has promoted and of which not all nodes have heard; under the lock of the books
-	cutOff   *machine          // whose links are cut
-	narrow   *machine          // whose large packets do not reach the other nodes
-	bad      *machine          // whose drive corrupts files
-	clients  *virtual.Client
-	books    *books
-	log      logBuffer
-	sends    sync.WaitGroup // that nobody waits for
-	load     actor          // a producer
-	stays    actor          // a consumer
-	pops     *poppers
-	bucket   bucket
-	apart    bool // see setApart
+	set          switches
+	rng          *rand.Rand
+	cluster      *sim.Cluster
+	nodes        []*machine
+	ended        []*machine        // those that do not run, the first that ended first
+	promoted     map[*machine]bool // slaves that an operator has promoted and of which not all nodes have heard; under the lock of the books
+	lastPromoted *machine          // of these
+	cutOff       *machine          // whose links are cut
+	narrow       *machine          // whose large packets do not reach the other nodes
+	bad          *machine          // whose drive corrupts files
+	clients      *virtual.Client
+	books        *books
+	log          logBuffer
+	sends        sync.WaitGroup // that nobody waits for
+	load         actor          // a producer
+	stays        actor          // a consumer
+	pops         *poppers
+	bucket       bucket
+	apart        bool // see setApart
 }
 
 // machine is a node with its drive, which outlives its processes.

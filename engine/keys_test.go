@@ -161,3 +161,25 @@ func TestIndexIgnoresOtherNames(t *testing.T) {
 	check(t, s, all)
 	require.NoError(t, s.Close())
 }
+
+// TestShortIndexFileAfterOtherWriter proves that a truncated index file is rebuilt although the checkpoint is not ours,
+// and that it still counts as wrong options in a store without a manifest.
+func TestShortIndexFileAfterOtherWriter(t *testing.T) {
+	heap := vfstest.NewHeap()
+	s := open(t, small(heap, "/s"))
+	all := fill(t, s, 1, 20)
+	require.NoError(t, s.Close())
+	require.NoError(t, vfs.ReplaceFile(heap, "/s/index/"+enginetest.List(t, heap, "/s/index")[0].Name(), []byte("short")))
+	page := enginetest.ReadWhole(t, heap, "/s/checkpoint")
+	page[7]++
+	require.NoError(t, vfs.ReplaceFile(heap, "/s/checkpoint", page))
+
+	unknown := heap.KillImage()
+	require.NoError(t, unknown.RemoveAll("/s/rmq"))
+	_, err := Open(t.Context(), small(unknown, "/s"))
+	require.ErrorContains(t, err, "the index sizes it was written with")
+
+	s = open(t, small(heap, "/s"))
+	check(t, s, all)
+	require.NoError(t, s.Close())
+}

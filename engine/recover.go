@@ -183,7 +183,7 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 		}
 		s.index = keyindex.New(io)
 		if err := s.index.Load(ctx, s.report.Clean, page.Index); err != nil {
-			if foreign {
+			if man == nil { // nothing vouches for the sizes in the options
 				return nil, err
 			}
 			o.Logger.Warn("index unreadable: it is rebuilt from the log", "err", err)

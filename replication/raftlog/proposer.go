@@ -214,7 +214,11 @@ func (p *proposer) add(a *engine.Append) error {
 	if k := len(p.batches); k > 0 {
 		last := p.batches[k-1]
 		if last.Bytes()+len(a.Record) <= batchBytes && last.Len() < batchMessages {
-			return last.Add(a)
+			err := last.Add(a)
+			// With small segments a frame is full before a batch is. The record may still fit into the next.
+			if _, full := errors.AsType[*engine.TooLargeError](err); !full {
+				return err
+			}
 		}
 	}
 	b := p.n.logs.Batch()

@@ -33,6 +33,17 @@ func TestBatchIsHeld(t *testing.T) {
 	}
 }
 
+// Proves that records which wait together are not rejected because a segment is smaller than their sum.
+func TestBatchesFitSmallSegments(t *testing.T) {
+	c := newCluster(t, engine.AsyncFlush, 1)
+	c.adapt = func(_ string, o *Options) { o.Engine.SegmentBytes, o.Engine.MaxMessageBytes = 64<<10, 4<<10 }
+	p := newProposer(c.start("n0"), batchBytes)
+	for range 30 {
+		require.NoError(t, p.add(&engine.Append{Record: record("t", 0, make([]byte, 3000)), Done: func(*engine.Append) {}}))
+	}
+	require.Len(t, p.batches, 2)
+}
+
 // Proves that a batch waits for a fast commit, and adds less than a tenth to a slow one.
 func TestHoldTime(t *testing.T) {
 	require.Greater(t, holdTime(3*time.Millisecond), 3*time.Millisecond)

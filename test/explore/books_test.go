@@ -334,13 +334,15 @@ func (b *books) audit() error {
 	found := ledger.Found{}
 	emptied := b.excuseEmptied()
 	b.noteResignations()
+	// An empty queue does not reuse the offsets of a former master's uploads. The history still finds a lost message.
+	resumed := len(b.w.nodes) > 1 && strings.Contains(b.w.log.String(), "queues end earlier than in the bucket")
 	for queue := range queues {
 		all, err := b.read(leader, topic, queue)
 		if err != nil {
 			return broken("unreadable", "queue %d at %s: %v", queue, leader.ID, err)
 		}
 		var first int64
-		if emptied && len(all) > 0 {
+		if (emptied || resumed) && len(all) > 0 {
 			first = all[0].QueueOffset
 		}
 		for i, r := range all {

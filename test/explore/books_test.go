@@ -328,14 +328,17 @@ func (b *books) read(m *machine, topic string, queue int) (all []message.Record,
 	}
 }
 
+// skipLine matches where an empty queue does not reuse the offsets of a former master: the bucket has them, or that
+// master was filled again from the beginning. The history still finds a lost message.
+var skipLine = regexp.MustCompile(`queues end earlier than in the bucket|empties its log.* begins=0 `)
+
 // audit compares what can be read with what was promised.
 func (b *books) audit() error {
 	leader := b.w.leader()
 	found := ledger.Found{}
 	emptied := b.excuseEmptied()
 	b.noteResignations()
-	// An empty queue does not reuse the offsets of a former master's uploads. The history still finds a lost message.
-	resumed := len(b.w.nodes) > 1 && strings.Contains(b.w.log.String(), "queues end earlier than in the bucket")
+	resumed := len(b.w.nodes) > 1 && skipLine.MatchString(b.w.log.String())
 	for queue := range queues {
 		all, err := b.read(leader, topic, queue)
 		if err != nil {

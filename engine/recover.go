@@ -511,7 +511,7 @@ func (s *Store) indexHole(
 		case ctx.Err() != nil:
 			return -1, context.Cause(ctx)
 		case errors.As(err, new(*FileError)):
-			return -1, s.heal.AsBadSector(reached, err)
+			return -1, s.log.AsBadSector(reached, err)
 		case hole >= 0:
 			return hole, nil
 		}
@@ -660,13 +660,13 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 	case s.disp.err != nil:
 		return found, s.disp.err
 	case healErr != nil:
-		return found, s.heal.AsBadSector(end, healErr)
+		return found, s.log.AsBadSector(end, healErr)
 	case tornErr != nil:
 		reason = tornErr
 	}
 	// A read error is not the end of the log: nothing may be cut because it could not be read.
 	if errors.As(reason, new(*FileError)) && ld.Dropped == nil && !ld.ClosedAt(end) {
-		return found, s.heal.AsBadSector(end, reason)
+		return found, s.log.AsBadSector(end, reason)
 	}
 
 	found.end = end

@@ -23,10 +23,8 @@ func (l *CommitLog) WriteAgain(from, end int64) error {
 			return nil
 		}
 		b := buf[:min(int64(len(buf)), end-from, m.End()-from)]
-		if n, err := m.ReadAt(b, from); errors.Is(err, vfs.ErrIO) {
-			return &disk.CorruptionError{Path: l.SegmentPath(from), Offset: from + int64(n), What: "the disk cannot read it", Err: err}
-		} else if err != nil {
-			return err
+		if n, err := m.ReadAt(b, from); err != nil {
+			return l.AsBadSector(from+int64(n), err)
 		}
 		if err := rewriteData(m, b, from); err != nil {
 			return err
@@ -34,6 +32,14 @@ func (l *CommitLog) WriteAgain(from, end int64) error {
 		from += int64(len(b))
 	}
 	return nil
+}
+
+// AsBadSector makes an I/O error of the recovery at pos a [disk.CorruptionError], so that the refusal has the cure.
+func (l *CommitLog) AsBadSector(pos int64, err error) error {
+	if !errors.Is(err, vfs.ErrIO) || disk.IsDamage(err) {
+		return err
+	}
+	return &disk.CorruptionError{Path: l.SegmentPath(pos), Offset: pos, What: "the disk cannot read it", Err: err}
 }
 
 // rewriteData writes the pages of b, the bytes at pos, that are not all zeros. The disk has zeros wherever nothing was

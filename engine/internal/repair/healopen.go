@@ -178,14 +178,6 @@ func (r *repair) replicaReaches(end int64) bool {
 	})
 }
 
-// AsBadSector makes an I/O error of the recovery at pos a [CorruptionError], so that the refusal has the cure.
-func (h *Healer) AsBadSector(pos int64, err error) error {
-	if !errors.Is(err, vfs.ErrIO) || disk.IsDamage(err) {
-		return err
-	}
-	return &disk.CorruptionError{Path: h.log.SegmentPath(pos), Offset: pos, What: "the disk cannot read it", Err: err}
-}
-
 // lastWritten returns the position after the last byte from pos on that is not zero, or pos.
 func (h *Healer) lastWritten(file *frame.Scanner, pos, promised int64) (int64, error) {
 	last := pos

@@ -355,7 +355,7 @@ func TestIndexDescribesNothingUnsaved(t *testing.T) {
 		x := New(Options{FS: fs, Dir: testIndexDir, SumsDir: testSumsDir, Slots: 10, MaxEntries: 10, Clock: time.Now})
 		require.NoError(t, x.Load(context.Background(), true, 0))
 		stamp := int64(0)
-		kept := func(before string) (files int) {
+		kept := func(before string, atRest bool) (files int) {
 			for i, e := range enginetest.List(t, heap, testIndexDir) {
 				b := enginetest.ReadWhole(t, heap, testIndexDir+"/"+e.Name())
 				if len(b) == 0 {
@@ -363,21 +363,22 @@ func TestIndexDescribesNothingUnsaved(t *testing.T) {
 				}
 				head, err := format.ParseIndexHeader(b)
 				require.NoError(t, err)
-				if head.EndTime > stamp {
-					continue
-				}
 				used := int32(0)
 				for slot := range int32(10) {
 					if binary.BigEndian.Uint32(b[40+4*slot:]) != 0 {
 						used++
 					}
 				}
-				require.Equal(t, head.UsedSlots, used, "file %d before %s", i, before)
-				files++
+				if head.EndTime <= stamp {
+					require.Equal(t, head.UsedSlots, used, "file %d before %s", i, before)
+					files++
+				} else if atRest {
+					require.Zero(t, used, "file %d", i)
+				}
 			}
 			return files
 		}
-		fs.Before(func(c vfstest.Call) { kept(c.String()) })
+		fs.Before(func(c vfstest.Call) { kept(c.String(), false) })
 		for i := range int64(25) {
 			require.NoError(t, putRecord(x, keyedRecord("T", i*100, 1_700_000_000_000+i*1000, "", "k")))
 			if (i+1)%perCheckpoint == 0 {
@@ -386,7 +387,7 @@ func TestIndexDescribesNothingUnsaved(t *testing.T) {
 			}
 		}
 		require.Len(t, enginetest.List(t, heap, testIndexDir), 3)
-		require.Equal(t, 2, kept("the end"))
+		require.Equal(t, 2, kept("the end", true))
 		require.NoError(t, x.Close())
 	}
 }

@@ -64,26 +64,13 @@ func TestPopOutlastsLead(t *testing.T) {
 	require.Equal(t, 1, q.Open())
 }
 
-// savingLog calls a func for each save, and stores nothing.
-type savingLog struct {
-	MetaLog
-	during func()
-}
-
-func (l savingLog) Save(string, []byte) error {
-	l.during()
-	return nil
-}
-
 // Proves that a pop fails if its node has begun to lead anew during the save: the table was read again without it.
 func TestPopAcrossResignation(t *testing.T) {
 	p, clock := startPopping(t, 16, 1)
-	s := &p.b.receive.Pops.Saver
-	s.Mu.Lock()
-	s.Log = savingLog{during: func() {
+	replaceSaves(p.b, func() error {
 		clock.move(time.Second)
 		p.b.receive.TakeOver(p.b.node.Role())
-	}}
-	s.Mu.Unlock()
+		return nil
+	})
 	p.require(p.call(popRequest("g", "t", time.Hour, 0)), protocol.ResponseServiceNotAvailable)
 }

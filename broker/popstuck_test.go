@@ -79,20 +79,28 @@ func TestOrderedPopWaitsForFailedMessage(t *testing.T) {
 	require.Equal(t, []string{"3", "4", "5"}, poppedBodies(p.popOrdered(3)))
 }
 
-// refusingLog saves nothing.
-type refusingLog struct{ MetaLog }
+// replacedLog calls a func in place of each save.
+type replacedLog struct {
+	MetaLog
+	save func() error
+}
 
-func (refusingLog) Save(string, []byte) error { return errors.New("no space") }
+func (l replacedLog) Save(string, []byte) error { return l.save() }
 
 // refuseSaves makes the saves of pop state fail until the result is called.
 func refuseSaves(b *Broker) (end func()) {
+	return replaceSaves(b, func() error { return errors.New("no space") })
+}
+
+// replaceSaves has save called in place of the saves of pop state, until the result is called.
+func replaceSaves(b *Broker, save func() error) (end func()) {
 	s := &b.receive.Pops.Saver
 	set := func(log MetaLog) {
 		s.Mu.Lock()
 		defer s.Mu.Unlock()
 		s.Log = log
 	}
-	set(refusingLog{})
+	set(replacedLog{save: save})
 	return func() { set(b.tables) }
 }
 

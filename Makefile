@@ -24,7 +24,7 @@ export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -vet=off $(if $(DEBUG),
 export CGO_ENABLED = 0
 
 .DEFAULT_GOAL := help
-RELEASED     = 96aa08e 78ad959 6f888b8 93a815b 889325c 1d9181f
+RELEASED     = 96aa08e 78ad959 6f888b8 93a815b 889325c 1d9181f 0722e09
 TOOL         = $(GO) tool -modfile=tools/go.mod
 
 .PHONY: help help-all go-version history build programs install package man bench-quick test test-long ci release-check tools \

@@ -94,7 +94,7 @@ suite-client-sim-old: history #: that simulation must fail each guarantee with a
 
 # The real programs, on 127.0.0.1, .2 and .3.
 
-UPGRADES_FROM := 96aa08e 78ad959 93a815b 889325c 1d9181f
+UPGRADES_FROM := 96aa08e 78ad959 93a815b 889325c 1d9181f 0722e09
 DRILLS         = -tags drills ./test/drills
 SIDE_BY_SIDE   = $(if $(SHORT),-parallel 4)
 

@@ -9,7 +9,7 @@ import (
 )
 
 // next is the release that untagged builds lead to.
-const next = "1.0.0"
+const next = "1.1.0"
 
 var released = regexp.MustCompile(`^v(\d+\.\d+\.\d+)$`)
 

@@ -91,7 +91,11 @@ func TestReleasedStores(t *testing.T) {
 			verifyAll(t, dir)
 			switch name {
 			case "engine":
-				want.checkEngine(t, dir+"/store")
+				want.checkEngine(t, dir+"/store", true)
+			case "spares":
+				want.checkSpares(t, dir+"/store")
+			case "curves":
+				checkCurves(t, dir+"/run")
 			case "benchmark":
 				checkRun(t, dir+"/run")
 			case "killed":
@@ -152,11 +156,11 @@ func unpack(t *testing.T, file string) (string, *expected) {
 	return dir, want
 }
 
-func (e *expected) checkEngine(t *testing.T, dir string) {
+func (e *expected) checkEngine(t *testing.T, dir string, clean bool) {
 	t.Helper()
 	s := Sizes{Segment: 16 << 10, QueueFile: 400, Slots: 50, Entries: 100}.Open(t, dir)
-	require.True(t, s.Recovery().Clean)
-	require.Len(t, e.Messages, 80)
+	require.Equal(t, clean, s.Recovery().Clean)
+	require.GreaterOrEqual(t, len(e.Messages), 80)
 	for _, m := range e.Messages {
 		r, err := s.Get(m.Topic, m.Queue, m.Offset, 1, 1<<20)
 		require.NoError(t, err)
@@ -172,6 +176,37 @@ func (e *expected) checkEngine(t *testing.T, dir string) {
 		found, err := s.QueryKey(m.Topic, m.Key, 10, 0, time.Now().UnixMilli())
 		require.NoError(t, err)
 		require.Equal(t, []int64{rec.PhysicalOffset}, found, m.Key)
+	}
+}
+
+// checkSpares opens a store that was killed while it had spare segments.
+func (e *expected) checkSpares(t *testing.T, dir string) {
+	t.Helper()
+	spares, err := filepath.Glob(dir + "/rmq/prepared/*")
+	require.NoError(t, err)
+	require.Greater(t, len(spares), 1)
+	e.checkEngine(t, dir, false)
+}
+
+// checkCurves is checkRun for a run with curves and floors.
+func checkCurves(t *testing.T, dir string) {
+	t.Helper()
+	checkRun(t, dir)
+	s, err := results.Open(dir)
+	require.NoError(t, err)
+	run, err := s.Load()
+	require.NoError(t, err)
+	require.NotEmpty(t, run.Manifest.Floors)
+	for _, c := range run.Cells {
+		first := c.Reps[0]
+		require.NotEmpty(t, first.Curve)
+		written, err := os.ReadFile(filepath.Join(dir, results.RepPath(c.Cell, first.Block), "result.json"))
+		require.NoError(t, err)
+		var was struct{ Curve json.RawMessage }
+		require.NoError(t, json.Unmarshal(written, &was))
+		read, err := json.Marshal(first.Curve)
+		require.NoError(t, err)
+		require.JSONEq(t, string(was.Curve), string(read))
 	}
 }
 

@@ -47,6 +47,19 @@ var publishedFigures = map[string]map[string][]string{
 		"failover-slave":   {"15.4 k"},
 		"powercut-async":   {"39.4 s", "57.6 ms"},
 	},
+	"0722e09": {
+		"modes-streaming":         {"579 k", "15.9 ms"},
+		"modes-link":              {"41.3 k"},
+		"vs-rocketmq-java.cached": {"24.9 k", "3.63 ms"},
+		"vs-rocketmq-grpc.cached": {"9.96 k"},
+		"vs-kafka.cached":         {"608 k", "2.14 M"},
+		"vs-nats.synced3":         {"35.3 k"},
+		"vs-pebble.log":           {"577 k"},
+		"engine":                  {"500 k", "441 µs"},
+		"reads":                   {"238 k", "43.4 ms"},
+		"failover-systems.kafka":  {"13.1 s"},
+		"powercut-async.nats":     {"38.6 s"},
+	},
 }
 
 // checkReport has today's rmqbench write the pages from the archive of a release's `make report`.
@@ -91,6 +104,12 @@ var exportedFields = map[string]map[string]string{
 		"topics":           `,kafka,.*,203479\.5,`,
 		"failover-systems": `,kafka,async,raft,.*,kill,.*,16\.045239`,
 		"powercut-group":   `,kafka,sync,raft,.*,powercut,.*,20\.342764`,
+	},
+	"0722e09": {
+		"main":                   `,wire,sync,raft,.*,24302,.*,5586\.943,`,
+		"vs-kafka.cached":        `,kafka,async,none,.*,25268\.5,`,
+		"failover-systems.kafka": `,kafka,async,raft,.*,kill,.*,15\.394205`,
+		"powercut-group.kafka":   `,kafka,sync,raft,.*,powercut,.*,19\.128770`,
 	},
 }
 

@@ -81,7 +81,7 @@ func TestDrillUpgrade(t *testing.T) {
 func TestDrillUpgradeKills(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	nodes := group(t, c, 0, "conf/dledger/broker-n0.conf", "conf/dledger/broker-n1.conf", "conf/dledger/broker-n2.conf")
-	u := startOld(t, c, cluster.Programs{Dir: "../../bin/released/889325c"})
+	u := startOld(t, c, cluster.Programs{Dir: "../../bin/released/0722e09"})
 	leader := func() *node { return awaitLeads(t, u.cl, nodes, nil) }
 	u.prepare(t, leader())
 	for _, upgraded := range nodes[:2] {

@@ -45,6 +45,9 @@ var before05 = append([]string{"93a815b"}, before04...)
 // before06 are the releases before 0.6.
 var before06 = append([]string{"889325c"}, before05...)
 
+// before10 are the releases before 1.0.
+var before10 = append([]string{"1d9181f"}, before06...)
+
 // has returns the features of the release.
 func (w *writer) has() []feature {
 	return slices.DeleteFunc(slices.Clone(features), func(f feature) bool {

@@ -128,6 +128,10 @@ func run(release, out string) error {
 		samples["clock-back"] = stepped("-8h")
 		samples["trace"] = w.trace
 	}
+	if !slices.Contains(before10, release) {
+		samples["spares"] = w.spares
+		samples["curves"] = w.curves
+	}
 	for name, write := range samples {
 		dir := filepath.Join(work, name)
 		if err := os.Mkdir(dir, 0o755); err != nil {
@@ -166,35 +170,68 @@ func sample(topic string, queue int32, n int64) Message {
 
 // engine writes with the engine alone.
 func (w *writer) engine(dir string) (*Expected, error) {
-	ctx := context.Background()
-	s, err := engine.Open(ctx, engine.Options{Dir: dir + "/store", SegmentBytes: 16 << 10, QueueFileBytes: 400, MaxHashSlots: 50, MaxIndexEntries: 100})
+	s, e, err := fillEngine(dir+"/store", func(n int64) bool { return n == perQueue })
 	if err != nil {
 		return nil, err
 	}
+	return e, s.Close()
+}
+
+// spares is the copy of a store that runs, as a kill leaves it, after a burst has made it reserve spare segments.
+func (w *writer) spares(dir string) (*Expected, error) {
+	const most = 100 * perQueue
+	live := w.work + "/live"
+	hasSpares := func() bool {
+		files, _ := filepath.Glob(live + "/rmq/prepared/*") // the pattern is valid
+		return len(files) > 1
+	}
+	s, e, err := fillEngine(live, func(n int64) bool { return n == most || n >= perQueue && hasSpares() })
+	if err != nil {
+		return nil, err
+	}
+	time.Sleep(time.Second) // the allocator comes to rest
+	if !hasSpares() {
+		return nil, errors.Join(errors.New("the store has made no spares"), s.Close())
+	}
+	return e, errors.Join(s.Flush(context.Background()), os.CopyFS(dir+"/store", os.DirFS(live)), s.Close())
+}
+
+// fillEngine opens a store, and appends to its queues in turn until enough accepts their length.
+func fillEngine(dir string, enough func(n int64) bool) (*engine.Store, *Expected, error) {
+	ctx := context.Background()
+	s, err := engine.Open(ctx, engine.Options{Dir: dir, SegmentBytes: 16 << 10, QueueFileBytes: 400, MaxHashSlots: 50, MaxIndexEntries: 100})
+	if err != nil {
+		return nil, nil, err
+	}
 	e := &Expected{}
 	host := netip.MustParseAddrPort("127.0.0.1:10911")
-	for n := range int64(perQueue) {
+	for n := int64(0); !enough(n); n++ {
 		for q := range int32(queues) {
 			m := sample("Alone", q, n)
 			props := message.AppendProperty(message.AppendProperty(message.Properties(nil), message.PropKeys, m.Key), message.PropTags, m.Tag)
 			rec, err := message.AppendRecord(nil, &message.Message{Topic: m.Topic, QueueID: q, Body: m.Body, Properties: props, BornHost: host, StoreHost: host, BornTimestamp: time.Now().UnixMilli()})
 			if err != nil {
-				return nil, err
+				return nil, nil, err
 			}
 			res, err := s.Append(ctx, rec)
 			if err != nil {
-				return nil, err
+				return nil, nil, err
 			}
 			m.Offset = res.QueueOffset
 			e.Messages = append(e.Messages, m)
 		}
 	}
-	return e, s.Close()
+	return s, e, nil
 }
 
 // benchmark measures two settings for a moment.
 func (w *writer) benchmark(dir string) (*Expected, error) {
 	return w.measure(dir, "--flush=async,sync", "--topics=1", "--rate=max", "--duration=200ms", "--warmup=100ms", "--reps=2")
+}
+
+// curves measures two brokers at several loads, and beside a server that does nothing.
+func (w *writer) curves(dir string) (*Expected, error) {
+	return w.measure(dir, "--driver=wire", "--flush=async,sync", "--topics=1", "--duration=200ms", "--warmup=100ms", "--reps=2")
 }
 
 // trace is a store, its trace, and a run that has replayed it.

@@ -80,7 +80,7 @@ func TestMixedPair(t *testing.T) {
 	p.startLoad()
 	older := p.other(p.master())
 	require.NoError(t, older.Stop(patience))
-	older.Use(cluster.Programs{Dir: "../../../bin/released/1d9181f"})
+	older.Use(cluster.Programs{Dir: "../../../bin/released/0722e09"})
 	require.NoError(t, older.Launch(t.Context()))
 
 	switchOver := func(master *cluster.Node) (heal func()) {

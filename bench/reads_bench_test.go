@@ -26,7 +26,7 @@ const (
 func BenchmarkRead(b *testing.B) {
 	for _, queues := range []int{8, 256} {
 		b.Run(fmt.Sprint("queues=", queues), func(b *testing.B) {
-			o := engine.Options{Dir: b.TempDir(), SegmentBytes: 64 << 20, IndexDisabled: true, Replicas: engine.NoReplicas}
+			o := engine.Options{Dir: b.TempDir(), Flush: engine.AsyncFlush, SegmentBytes: 64 << 20, IndexDisabled: true, Replicas: engine.NoReplicas}
 			o.Retention.Disabled = true
 			writeBacklog(b, o, queues)
 			for _, from := range []string{"cache", "disk"} {

@@ -86,7 +86,7 @@ func pump(b *testing.B, p *peer, n, window, queue int, done func()) func(_ conte
 
 // BenchmarkPull is a pull of 32 records of 1 KiB that are in memory, over a socket.
 func BenchmarkPull(b *testing.B) {
-	br := startBroker(b, Options{Settings: settings(b, b.TempDir()), Logger: slog.New(slog.DiscardHandler)})
+	br := startBroker(b, Options{Settings: settings(b, b.TempDir(), "flushDiskType=ASYNC_FLUSH"), Logger: slog.New(slog.DiscardHandler)})
 	p := connect(b, br)
 	for range 32 {
 		p.send("T", 0, strings.Repeat("x", 1024))
@@ -120,8 +120,9 @@ func BenchmarkTransaction(b *testing.B) {
 	for _, commits := range []bool{false, true} {
 		b.Run(map[bool]string{false: "plain", true: "transaction"}[commits], func(b *testing.B) {
 			br := startBroker(b, Options{
-				Settings: settings(b, b.TempDir(), "mappedFileSizeCommitLog=1073741824", "maxHashSlotNum=5000000", "maxIndexNum=20000000"),
-				Logger:   slog.New(slog.DiscardHandler),
+				Settings: settings(b, b.TempDir(), "flushDiskType=ASYNC_FLUSH",
+					"mappedFileSizeCommitLog=1073741824", "maxHashSlotNum=5000000", "maxIndexNum=20000000"),
+				Logger: slog.New(slog.DiscardHandler),
 			})
 			body := strings.Repeat("x", 1024)
 			p := connect(b, br)

@@ -259,7 +259,7 @@ func TestMovesSurvivePowerCut(t *testing.T) {
 		for _, lite := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, " lite=", lite), func(t *testing.T) {
 				fs := vfstest.NewHeap()
-				b := startBroker(t, Options{FS: fs, Settings: settings(t, "/store", "flushIntervalCommitLog=600000")})
+				b := startBroker(t, Options{FS: fs, Settings: settings(t, "/store", "flushDiskType=ASYNC_FLUSH", "flushIntervalCommitLog=600000")})
 				r := reader{peer: connect(t, b), lite: lite}
 				r.makeChats()
 				r = r.join("g")

@@ -135,7 +135,8 @@ func (h *hub) elect(id, client string) {
 	}
 	h.mu.Unlock()
 	if next != nil {
-		if err := h.copyLog(next); err != nil {
+		// Under sync flush a record is visible only once it is synced.
+		if err := errors.Join(h.copyLog(next), next.Flush(context.Background())); err != nil {
 			panic(err)
 		}
 	}

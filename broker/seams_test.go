@@ -43,7 +43,8 @@ func TestWrappedStore(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			o.FS = vfstest.NewHeap()
-			o.Settings = settings(t, "/store", "flushIntervalCommitLog=3600000", "flushCommitLogThoroughInterval=3600000")
+			o.Settings = settings(t, "/store", "flushDiskType=ASYNC_FLUSH",
+				"flushIntervalCommitLog=3600000", "flushCommitLogThoroughInterval=3600000")
 			b := startBroker(t, o)
 			require.IsType(t, opaque{}, b.node.Store)
 			require.Equal(t, o.Wrap != nil, b.node.Can.Promoter != nil, "a configured log can be promoted")

@@ -22,7 +22,7 @@ func manyOffsets(b *Broker, n int64) {
 
 // BenchmarkSaveOffsets is what 10,000 groups with 8 queues cost that have all committed since the last save.
 func BenchmarkSaveOffsets(b *testing.B) {
-	br := startBroker(b, Options{FS: vfstest.NewHeap(), Settings: settings(b, "/store")})
+	br := startBroker(b, Options{FS: vfstest.NewHeap(), Settings: settings(b, "/store", "flushDiskType=ASYNC_FLUSH")})
 	manyOffsets(br, 0)
 	require.NoError(b, br.Offsets.Save())
 	from := br.node.Store.Stats().RecordBytes
@@ -39,7 +39,7 @@ func BenchmarkSaveOffsets(b *testing.B) {
 func BenchmarkStart(b *testing.B) {
 	for _, topics := range []int{0, 100_000} {
 		disk := vfstest.NewHeap()
-		o := Options{FS: disk, Settings: settings(b, "/store")}
+		o := Options{FS: disk, Settings: settings(b, "/store", "flushDiskType=ASYNC_FLUSH")}
 		br := startBroker(b, o)
 		var all []*protocol.TopicConfig
 		for i := range topics {

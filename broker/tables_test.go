@@ -30,7 +30,8 @@ import (
 
 // lazyBroker is a broker whose log is synced when the test asks for it, as between two periodic flushes of ASYNC_FLUSH.
 func lazyBroker(t *testing.T, disk *vfstest.Heap) (*Broker, *peer) {
-	b := startBroker(t, Options{FS: disk, Rebooted: true, Settings: settings(t, "/store", "flushIntervalCommitLog=3600000", "flushCommitLogThoroughInterval=3600000", "messageDelayLevel=1s")})
+	b := startBroker(t, Options{FS: disk, Rebooted: true, Settings: settings(t, "/store", "flushDiskType=ASYNC_FLUSH",
+		"flushIntervalCommitLog=3600000", "flushCommitLogThoroughInterval=3600000", "messageDelayLevel=1s")})
 	return b, connect(t, b)
 }
 

@@ -24,10 +24,10 @@ func BenchmarkAppend(b *testing.B) {
 			})
 		}
 	}
-	b.Run("flush=async/size=1KiB/blocking", func(b *testing.B) { benchmarkBlocking(b, Options{}, 1024) })
+	b.Run("flush=async/size=1KiB/blocking", func(b *testing.B) { benchmarkBlocking(b, Options{Flush: AsyncFlush}, 1024) })
 	topics := enginetest.ManyQueues(b) / 8
 	b.Run(fmt.Sprintf("topics=%d/flush=async/size=1KiB/outstanding=64", topics), func(b *testing.B) {
-		benchmarkAppend(b, Options{}, 1024, 64, topics)
+		benchmarkAppend(b, Options{Flush: AsyncFlush}, 1024, 64, topics)
 	})
 }
 
@@ -123,7 +123,7 @@ func BenchmarkOpen(b *testing.B) {
 		b.Run(fmt.Sprintf("new=%v", fresh), func(b *testing.B) {
 			dir := b.TempDir()
 			for n := 0; b.Loop(); n++ {
-				o := Options{Dir: dir}
+				o := Options{Dir: dir, Flush: AsyncFlush}
 				if fresh {
 					o.Dir = fmt.Sprintf("%s/%d", dir, n)
 				}
@@ -152,7 +152,7 @@ func BenchmarkRead(b *testing.B) {
 	const records, count = 4096, 32
 	for _, where := range []string{"memory", "file"} {
 		b.Run(where, func(b *testing.B) {
-			o := Options{Dir: b.TempDir(), SegmentBytes: 64 << 20}
+			o := Options{Dir: b.TempDir(), Flush: AsyncFlush, SegmentBytes: 64 << 20}
 			s, err := Open(context.Background(), o)
 			require.NoError(b, err)
 			body := make([]byte, 1024)

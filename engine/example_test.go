@@ -25,14 +25,13 @@ func Example() {
 func runQueue(ctx context.Context, dir string, orders ...string) {
 	s, err := engine.Open(ctx, engine.Options{
 		Dir:          dir,
-		Flush:        engine.SyncFlush,                        // an append is on disk when it returns
 		SegmentBytes: 8 << 20,                                 // two segments are allocated at once
 		Retention:    engine.RetentionOptions{Disabled: true}, // only Trim deletes messages
 	})
 	must(err)
 	go func() {
 		for _, order := range orders {
-			_, err := s.AppendMessage(ctx, message.Message{Topic: "Orders", Body: []byte(order)}) // adds a checksum
+			_, err := s.AppendMessage(ctx, message.Message{Topic: "Orders", Body: []byte(order)}) // on disk when it returns
 			must(err)
 		}
 	}()

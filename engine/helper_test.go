@@ -39,7 +39,7 @@ func small(fs vfs.FS, dir string) Options {
 	return Options{
 		FS: fs, Dir: dir, SegmentBytes: 16 << 10, QueueFileBytes: 400, MaxHashSlots: 64, MaxIndexEntries: 128,
 		MaxMessageBytes: 4 << 10, MaxUnflushed: 1 << 20, MaxPending: 256 << 10, TailCache: 32 << 10, CheckpointBytes: 64 << 10,
-		Replicas: NoReplicas,
+		Flush: AsyncFlush, Replicas: NoReplicas,
 	}
 }
 

@@ -169,7 +169,7 @@ func indexedBelow(t *testing.T, o *Options, img *vfstest.Heap, stamp int64, name
 func TestEntriesMakeCheckpointDue(t *testing.T) {
 	labtest.Long(t)
 	bubble(t, func(t *testing.T) {
-		s := open(t, Options{FS: vfstest.NewHeap(), Dir: "/s", SegmentBytes: 16 << 20, IndexDisabled: true})
+		s := open(t, Options{FS: vfstest.NewHeap(), Dir: "/s", Flush: AsyncFlush, SegmentBytes: 16 << 20, IndexDisabled: true})
 		rec, err := message.AppendRecord(nil, &message.Message{Topic: "T", BornHost: bornHost, StoreHost: storeHost})
 		require.NoError(t, err)
 		const each = 8192

@@ -34,8 +34,8 @@ func ParseWriteMode(s string) (WriteMode, error) { return commitlog.ParseWriteMo
 
 // The flush modes, by the names of the Java property flushDiskType.
 const (
+	SyncFlush  = commitlog.SyncFlush  // on the disk; the default
 	AsyncFlush = commitlog.AsyncFlush // in the page cache
-	SyncFlush  = commitlog.SyncFlush  // on the disk
 )
 
 // ParseFlushMode accepts async, sync and the Java names.
@@ -93,7 +93,7 @@ type Options struct {
 	IndexDisabled   bool  // messageIndexEnable=false
 	MaxMessageBytes int   `prop:"maxMessageSize"` // 0: 4 MiB, of body; a record may be 64 KiB larger
 
-	Flush           FlushMode     `prop:"flushDiskType"`
+	Flush           FlushMode     `prop:"flushDiskType"`                  // 0: SyncFlush
 	FlushInterval   time.Duration `prop:"flushIntervalCommitLog"`         // 0: 500 ms; async flush only
 	FlushLeastPages int           `prop:"flushCommitLogLeastPages"`       // 0: 4; pages of 4 KiB that make an interval flush worth it
 	FlushThorough   time.Duration `prop:"flushCommitLogThoroughInterval"` // 0: 10 s; flush whatever there is
@@ -241,6 +241,9 @@ func (o *Options) Validate() error {
 		complain("write mode %d is unknown: use one of the constants", o.Write)
 	} else if o.Write != WritePwrite && !vfs.CanMap {
 		complain("writeMode is %s, which Windows does not have: use pwrite", o.Write)
+	}
+	if o.Flush != SyncFlush && o.Flush != AsyncFlush {
+		complain("flush mode %d is unknown: use one of the constants", o.Flush)
 	}
 	if o.SegmentBytes < minSegmentBytes || o.SegmentBytes > maxSegmentBytes || o.SegmentBytes%4096 != 0 {
 		complain("mappedFileSizeCommitLog is %d: use a multiple of 4096 from %d to %d",

@@ -82,7 +82,8 @@ func (l logImage) ReadAt(_ context.Context, pos int64, n int) ([]byte, error) {
 func newBacklog(t *testing.T, queues, messages int, change ...func(*Options)) *backlog {
 	b := &backlog{disk: vfstest.NewFaulty(vfs.OS), queues: queues}
 	o := Options{
-		FS: b.disk, Dir: t.TempDir(), SegmentBytes: 4 << 20, IndexDisabled: true, TailCache: 1,
+		Flush: AsyncFlush,
+		FS:    b.disk, Dir: t.TempDir(), SegmentBytes: 4 << 20, IndexDisabled: true, TailCache: 1,
 		Retention: RetentionOptions{Disabled: true},
 		Replicas:  func() []Replica { return []Replica{b.log} },
 	}

@@ -18,7 +18,8 @@ func TestRecycler(t *testing.T) {
 	var now atomic.Int64
 	now.Store(time.Now().UnixNano())
 	s := open(t, Options{
-		FS: vfs.OS, Dir: t.TempDir(), SegmentBytes: 20 << 20, TailCache: 2 << 20, MaxHashSlots: 64, MaxIndexEntries: 1024,
+		Flush: AsyncFlush,
+		FS:    vfs.OS, Dir: t.TempDir(), SegmentBytes: 20 << 20, TailCache: 2 << 20, MaxHashSlots: 64, MaxIndexEntries: 1024,
 		FlushInterval: time.Hour, MaxUnflushed: 1 << 30, Retention: RetentionOptions{Disabled: true},
 		Clock: func() time.Time { return time.Unix(0, now.Load()) },
 	})

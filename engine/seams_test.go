@@ -457,7 +457,7 @@ func TestStoreInUse(t *testing.T) {
 
 // TestNoAllocations proves that a message costs no allocation on its way through the store.
 func TestNoAllocations(t *testing.T) {
-	o := Options{Dir: t.TempDir(), SegmentBytes: 64 << 20}
+	o := Options{Dir: t.TempDir(), Flush: AsyncFlush, SegmentBytes: 64 << 20}
 	s := open(t, o)
 	defer s.Close()
 	require.NoError(t, s.WaitPrepared(context.Background()))

@@ -19,7 +19,7 @@ import (
 // BenchmarkDeliver is a message on its way from the timer topic to its own, when all are due at once.
 func BenchmarkDeliver(b *testing.B) {
 	now := time.Now()
-	store, err := engine.Open(b.Context(), engine.Options{Dir: b.TempDir(), SegmentBytes: 256 << 20})
+	store, err := engine.Open(b.Context(), engine.Options{Dir: b.TempDir(), Flush: engine.AsyncFlush, SegmentBytes: 256 << 20})
 	require.NoError(b, err)
 	defer func() { require.NoError(b, store.Close()) }()
 	m := message.Message{Topic: message.TopicTimer, BornHost: host, StoreHost: host, Body: make([]byte, 100)}

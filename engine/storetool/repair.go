@@ -408,6 +408,7 @@ func (r *repairer) engineOptions(root string) engine.Options {
 		MaxIndexEntries: o.MaxIndexEntries,
 		MessageDelay:    o.MessageDelay,
 		Framing:         o.Framing,
+		Flush:           engine.AsyncFlush, // Close syncs
 		Clock:           r.o.Clock,
 	}
 }

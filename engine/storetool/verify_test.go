@@ -27,7 +27,7 @@ func small(fsys vfs.FS, dir string) engine.Options {
 	return engine.Options{
 		FS: fsys, Dir: dir, SegmentBytes: 16 << 10, QueueFileBytes: 400, MaxHashSlots: 64, MaxIndexEntries: 128,
 		MaxMessageBytes: 4 << 10, MaxUnflushed: 1 << 20, MaxPending: 256 << 10, TailCache: 32 << 10, CheckpointBytes: 64 << 10,
-		Retention: engine.RetentionOptions{Disabled: true},
+		Flush: engine.AsyncFlush, Retention: engine.RetentionOptions{Disabled: true},
 	}
 }
 

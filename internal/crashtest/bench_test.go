@@ -36,7 +36,7 @@ func filler(dir string) error {
 	if _, err := fmt.Sscanf(os.Getenv(fillTopicsEnv), "%d,%d", &topics, &queues); err != nil {
 		return err
 	}
-	s, err := engine.Open(context.Background(), engine.Options{Dir: dir})
+	s, err := engine.Open(context.Background(), engine.Options{Dir: dir, Flush: engine.AsyncFlush})
 	if err != nil {
 		return err
 	}
@@ -107,7 +107,7 @@ func benchmarkRecovery(b *testing.B, topics, queues int) {
 		rec, err := message.AppendRecord(nil, &message.Message{Topic: "Topic00000", BornHost: fillHost, StoreHost: fillHost, Body: []byte("again")})
 		require.NoError(b, err)
 		b.StartTimer()
-		s, err := engine.Open(b.Context(), engine.Options{Dir: dir})
+		s, err := engine.Open(b.Context(), engine.Options{Dir: dir, Flush: engine.AsyncFlush})
 		require.NoError(b, err)
 		_, err = s.Append(b.Context(), rec)
 		require.NoError(b, err)

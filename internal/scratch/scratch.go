@@ -42,6 +42,7 @@ func Settings(ctx context.Context, dir string, from config.Origin) ([]config.Set
 		{"httpAddress", loopback},
 		{"httpPort", port(5)},
 		{"storePathRootDir", dir},
+		{"flushDiskType", "ASYNC_FLUSH"},
 		{"mappedFileSizeCommitLog", "32M"},
 		{"maxHashSlotNum", "50000"},
 		{"maxIndexNum", "200000"},

@@ -308,9 +308,14 @@ func (g *GroupTransfer) aim(r *replica, now time.Time) {
 	}
 }
 
+// needsSync reports whether only the bytes on r's disk count.
+func (g *GroupTransfer) needsSync(r *replica) bool {
+	return g.o.Engine.Flush == engine.SyncFlush && (!r.stock || !g.o.StockCounts)
+}
+
 // position returns the position up to which r's acks count.
 func (g *GroupTransfer) position(r *replica) int64 {
-	if g.o.Engine.Flush == engine.SyncFlush {
+	if g.needsSync(r) {
 		return r.durable
 	}
 	return r.written
@@ -328,7 +333,7 @@ func (g *GroupTransfer) positionOf(c *peerConn) (pos int64, ok bool) {
 
 // promises reports whether acks can ever wait for r. A stock slave does not report what it has synced.
 func (g *GroupTransfer) promises(r *replica) bool {
-	return !r.stock || !g.sync.Load() || g.o.Engine.Flush != engine.SyncFlush
+	return !r.stock || !g.sync.Load() || !g.needsSync(r)
 }
 
 // update counts the slaves in sync, and moves the marks. Called with mu held.

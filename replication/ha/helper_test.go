@@ -50,7 +50,8 @@ func smallEngine(heap *vfstest.Heap) engine.Options {
 	return engine.Options{
 		FS: heap, Dir: "/s", SegmentBytes: 64 << 10, QueueFileBytes: 2000, MaxHashSlots: 64, MaxIndexEntries: 1024,
 		MaxMessageBytes: 8 << 10, MaxUnflushed: 8 << 20, MaxPending: 1 << 20, TailCache: 64 << 10, CheckpointBytes: 1 << 20,
-		FlushInterval: 5 * time.Millisecond, FlushThorough: 10 * time.Millisecond, Retention: engine.RetentionOptions{Disabled: true},
+		Flush: engine.AsyncFlush, FlushInterval: 5 * time.Millisecond, FlushThorough: 10 * time.Millisecond,
+		Retention: engine.RetentionOptions{Disabled: true},
 	}
 }
 

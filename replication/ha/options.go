@@ -81,6 +81,10 @@ type Options struct {
 	RateLimit  int64    `prop:"maxHaTransferByteInSecond"` // to all slaves together; 0: none
 	HoldBytes  int64    // 0: 16 GiB; retention waits for a connected slave that lags by so much at most
 
+	// StockCounts lets an Apache slave count as a copy under sync flush. Its acks mean its page cache, so an acknowledged
+	// message is then on one disk, not on two.
+	StockCounts bool
+
 	// Lookup returns the record at pos of the broker that clients reach at addr, or nothing if it has no sound one there.
 	// It serves repairs from Apache's broker and from earlier releases. nil: those count as unreachable.
 	Lookup func(ctx context.Context, addr string, pos int64) ([]byte, error)

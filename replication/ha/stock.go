@@ -76,10 +76,10 @@ func (s *Service) serveStock(
 	defer s.logLostSlave(ctx, "remote", c.conn.RemoteAddr())
 	defer s.transfer.disconnected(r, c)
 	s.o.Logger.Info("Apache slave attached", "remote", c.conn.RemoteAddr(), "from", pos)
-	if s.o.Engine.Flush == engine.SyncFlush && s.transfer.sync.Load() {
+	if !s.transfer.promises(r) {
 		s.o.Logger.Warn("an Apache slave does not say what it has synced: "+
 			"under SYNC_FLUSH and SYNC_MASTER its acks do not count, and it is no copy",
-			"remote", c.conn.RemoteAddr())
+			"remote", c.conn.RemoteAddr(), "fix", "remove flushDiskType")
 	}
 
 	g := run.New(ctx, "ha/stock slave")

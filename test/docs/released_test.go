@@ -31,6 +31,10 @@ type exception struct {
 
 var exceptions = []exception{
 	{
+		"keys", `mqbroker flushDiskType: the default was "ASYNC_FLUSH"`,
+		"A power cut lost acknowledged messages.",
+	},
+	{
 		"keys", `tls.server.need.client.auth=require: .*clients without TLS`,
 		"Outside the mode enforcing, a client avoided the required certificate by connecting without TLS.",
 	},

@@ -74,7 +74,6 @@ func transferring(t *testing.T, flags ...string) (*succession, func(*node)) {
 // cutting keeps the stores of one broker, or of a group, on drives that lose power together.
 func cutting(raft bool) func(*testing.T, ...string) (*succession, func(*node)) {
 	return func(t *testing.T, flags ...string) (*succession, func(*node)) {
-		labtest.Needs(t, labtest.Need{What: "root and /dev/fuse", Missing: drive.Missing})
 		c := newCluster(t, 1, nil)
 		if raft {
 			group(t, c, 0, "conf/dledger/broker-n0.conf", "conf/dledger/broker-n1.conf", "conf/dledger/broker-n2.conf")
@@ -83,12 +82,10 @@ func cutting(raft bool) func(*testing.T, ...string) (*succession, func(*node)) {
 		}
 		var drives []*drive.Drive
 		for i, n := range c.brokers {
-			d, err := drive.New(t.TempDir(), driveBytes, popSeed+uint64(i))
-			require.NoError(t, err)
-			t.Cleanup(func() { require.NoError(t, d.Close()) })
+			d := newDrive(t, popSeed+uint64(i))
 			drives = append(drives, d)
 			n.Store = filepath.Join(d.Path(), "store")
-			n.Args = append(n.Args, "--store-path-root-dir="+n.Store, "--flush-disk-type=SYNC_FLUSH", "--mapped-file-size-commit-log=8388608")
+			n.Args = append(n.Args, "--store-path-root-dir="+n.Store, "--mapped-file-size-commit-log=8388608")
 			n.Args = append(n.Args, flags...)
 		}
 		c.start(t)

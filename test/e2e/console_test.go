@@ -399,7 +399,7 @@ func TestConsoleConfig(t *testing.T) {
 	addr := c.brokers["broker-a"].Addr
 	page := v.page("/config")
 	require.Contains(t, page, "|brokerName|broker-a|flag --brokerName|")
-	require.Contains(t, page, "|flushDiskType|ASYNC_FLUSH|default|")
+	require.Contains(t, page, "|flushDiskType|SYNC_FLUSH|default|")
 	require.Contains(t, v.page("/config?find=broker-a"), "|brokerName|")
 	require.NotContains(t, v.page("/config?find=broker-a"), "|brokerRole|")
 	require.Contains(t, v.page("/config?node="+c.NameServer), "|kvConfigPath|")

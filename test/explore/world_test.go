@@ -89,7 +89,7 @@ func newWorld(set switches, seed uint64) *world {
 
 // spec returns the cluster of a world. It has a name server only as a witness.
 func (s switches) spec() sim.Spec {
-	conf := sim.Conf{"maxMessageSize": "16384"}
+	conf := sim.Conf{"maxMessageSize": "16384", "flushDiskType": "ASYNC_FLUSH"}
 	if s.sync {
 		conf["flushDiskType"] = "SYNC_FLUSH"
 	}

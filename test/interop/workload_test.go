@@ -187,8 +187,8 @@ func (c childTask) options() engine.Options {
 	o.CheckpointPeriod = 50 * time.Millisecond // so that kills hit checkpoints
 	began := time.Now()
 	o.Clock = func() time.Time { return began.Add(-time.Hour + 100*time.Since(began)) }
-	if c.Newer {
-		o.Flush = engine.SyncFlush
+	if !c.Newer {
+		o.Flush = engine.AsyncFlush
 	}
 	if c.Seed%2 == 1 {
 		o.Write = engine.WriteMmap

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -24,13 +25,17 @@ func TestReleasedAPI(t *testing.T) {
 	}
 }
 
+// mayChange matches the constants whose values are no part of the API: the version of the load, which rises with each change
+// of it, and the flush modes, of which the default is zero.
+var mayChange = regexp.MustCompile(`^(results\.WorkloadVersion|engine\.(Async|Sync)Flush): value changed`)
+
 func compareWith(t *testing.T, commit string, now *module) {
 	dir := t.TempDir()
 	const unpack = `git -C ../.. archive "$0" '*.go' '*go.mod' go.sum ':!*_test.go' ':!cmd' ':!test' | tar -x -C "$1"`
 	out, err := exec.CommandContext(t.Context(), "sh", "-c", unpack, commit, dir).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	broken := slices.DeleteFunc(breaks(load(t, dir, "rmq"), now), func(line string) bool {
-		return strings.HasPrefix(line, "results.WorkloadVersion: value changed") // it rises with each change of the load
+		return mayChange.MatchString(line)
 	})
 	if len(broken) > 0 {
 		t.Errorf("programs written for %s do not build any more: keep each old name, as an alias or a call of the new one:\n%s", commit, strings.Join(broken, "\n"))

@@ -229,6 +229,7 @@ func StoreOptions(n *Node, segmentBytes int64) engine.Options {
 	o := engine.Options{
 		Dir:             filepath.Dir(n.Segments()),
 		SegmentBytes:    segmentBytes,
+		Flush:           engine.AsyncFlush,
 		PrepareDisabled: true,
 		Retention:       engine.RetentionOptions{Disabled: true}, // it would empty a store on a disk above 85 %
 	}

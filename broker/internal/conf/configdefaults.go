@@ -52,7 +52,7 @@ func DefaultConfig() Config {
 		MaxHashSlots:         5_000_000,
 		MaxIndexEntries:      20_000_000,
 		MaxMessageSize:       4 << 20,
-		FlushDiskType:        "ASYNC_FLUSH",
+		FlushDiskType:        "SYNC_FLUSH",
 		FlushInterval:        500 * time.Millisecond,
 		FlushLeastPages:      4,
 		FlushThorough:        10 * time.Second,

@@ -15,6 +15,7 @@ import (
 	"rmq/broker/internal/node"
 	"rmq/engine"
 	"rmq/engine/storetool"
+	"rmq/internal/config"
 	"rmq/internal/host"
 	"rmq/internal/vfs"
 	"rmq/remoting/protocol"
@@ -269,6 +270,8 @@ func (svc *Service) openPair(
 	events replication.Events,
 ) (node.Store, error) {
 	po := pairOptions(c, o)
+	// Only a SYNC_FLUSH that the user has written asks for two disks.
+	po.StockCounts = svc.Settings.Load().Origin("flushDiskType") == config.Default
 	po.Events = events
 	po.Logger = svc.Log
 	po.Rebooted = svc.Env.Rebooted

@@ -18,8 +18,8 @@ type FlushMode int
 
 // The flush modes, by the names of the Java property flushDiskType.
 const (
-	AsyncFlush FlushMode = iota // in the page cache
-	SyncFlush                   // on the disk
+	SyncFlush  FlushMode = iota // on the disk
+	AsyncFlush                  // in the page cache
 )
 
 func (m FlushMode) String() string {

@@ -349,7 +349,7 @@ func FuzzRecovery(f *testing.F) {
 // and written by a follower; no sync is waited for.
 func BenchmarkStoreLogs(b *testing.B) {
 	open := func(b *testing.B) *LogStore {
-		return openLog(b, Options{Engine: engine.Options{Dir: path.Join(b.TempDir(), "raft-n0"), IndexDisabled: true}})
+		return openLog(b, Options{Engine: engine.Options{Dir: path.Join(b.TempDir(), "raft-n0"), Flush: engine.AsyncFlush, IndexDisabled: true}})
 	}
 	b.Run("leader", func(b *testing.B) {
 		s := open(b)
@@ -399,7 +399,7 @@ func BenchmarkStoreLogs(b *testing.B) {
 func BenchmarkOpen(b *testing.B) {
 	for _, entries := range []int{1 << 20, 10 << 20} {
 		b.Run(fmt.Sprintf("entries=%d", entries), func(b *testing.B) {
-			o := Options{Engine: engine.Options{Dir: b.TempDir() + "/raft-n0", SegmentBytes: 16 << 20, IndexDisabled: true}}
+			o := Options{Engine: engine.Options{Dir: b.TempDir() + "/raft-n0", Flush: engine.AsyncFlush, SegmentBytes: 16 << 20, IndexDisabled: true}}
 			o.Engine.Retention.Disabled = true
 			s := openLog(b, o)
 			logs := make([]*raft.Log, 64)

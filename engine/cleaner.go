@@ -19,8 +19,11 @@ import (
 	"rmq/internal/vfs"
 )
 
-// RetentionOptions set when old segments are deleted. The zero value has Apache's defaults. Names
-// in the tags are the Java property names. Percentages are clamped to the same ranges as in Apache.
+// RetentionOptions set when old segments are deleted. Names in the tags are the Java property names. Percentages are clamped
+// to the same ranges as in Apache.
+//
+// The zero value has Apache's figures, but deletes no message that a [Consumer] has not committed. ReservedHours,
+// ReservedBytes and ForcePercent apply to such messages too, each if it is set.
 type RetentionOptions struct {
 	Disabled       bool          // nothing is removed, and no disk level refuses appends
 	ReservedHours  int           `prop:"fileReservedTime"`            // 0: 72; age at which a segment is expired
@@ -41,13 +44,13 @@ const (
 	neverExpires = 200 * 365 * 24   // hours
 
 	maxWarnPercent = 90
+	// recheckShare bounds the cost of finding the oldest backlog of a held log, to one part in so many of the time.
+	recheckShare = 20
 )
 
 func (o *RetentionOptions) ensureDefaults() {
-	o.ReservedHours = cmp.Or(o.ReservedHours, 72)
 	o.DeleteWhen = cmp.Or(o.DeleteWhen, "04")
 	o.MaxUsedPercent = cmp.Or(o.MaxUsedPercent, 75)
-	o.ForcePercent = cmp.Or(o.ForcePercent, 85)
 	o.WarnPercent = cmp.Or(o.WarnPercent, 90)
 	o.BatchMax = cmp.Or(o.BatchMax, 10)
 	o.Interval = cmp.Or(o.Interval, 10*time.Second)
@@ -57,9 +60,16 @@ func (o *RetentionOptions) ensureDefaults() {
 		*p = min(max(*p, low), high)
 	}
 	clamp(&o.MaxUsedPercent, 10, 95)
-	clamp(&o.ForcePercent, 30, 85)
+	if o.ForcePercent != 0 {
+		clamp(&o.ForcePercent, 30, 85)
+	}
 	clamp(&o.WarnPercent, 35, maxWarnPercent)
 }
+
+// These two options stay zero if they are not set, because that protects the messages of consumers.
+
+func (o *RetentionOptions) reservedHours() int { return cmp.Or(o.ReservedHours, 72) }
+func (o *RetentionOptions) forcePercent() int  { return cmp.Or(o.ForcePercent, 85) }
 
 func (o *RetentionOptions) validate() error {
 	var errs []error
@@ -105,6 +115,8 @@ type segmentAge struct {
 	Start, End int64
 	Mtime      time.Time // of the last write
 	Ahead      bool      // it is only prepared: the log has not reached it
+	Awaited    bool      // a reader needs it, so it is not deleted early
+	Ageless    bool      // a Consumer needs it, so it does not expire
 }
 
 // cleanPlan is the plan of one round of retention.
@@ -125,7 +137,8 @@ type cleanPlan struct {
 //
 // A round begins when the hour is one of deleteWhen, when a disk is above MaxUsedPercent, or
 // by hand. It takes expired segments from the oldest on, and stops at the first that is not
-// expired. While the disk of the log is above ForcePercent or WarnPercent it takes them at any age, unless ForceDisabled.
+// expired. While the disk of the log is above ForcePercent or WarnPercent it takes them at any age, unless ForceDisabled,
+// up to the first that a reader needs.
 // It takes BatchMax segments at most (org.apache.rocketmq.store.DefaultMessageStore.CleanCommitLogService).
 // At any hour it takes those beyond ReservedBytes.
 func planClean(now time.Time, files []segmentAge, usage []vfs.Usage, limit int64, manual bool, o RetentionOptions) cleanPlan {
@@ -172,31 +185,32 @@ func planByAge(
 	crowded := p.Percent > o.MaxUsedPercent
 	// Deleting a segment makes room on its own disk only.
 	own := usedPercent(usage[len(usage)-1])
-	force := !o.ForceDisabled && own > min(o.WarnPercent, o.ForcePercent)
+	force := !o.ForceDisabled && own > min(o.WarnPercent, o.forcePercent())
 	reason := ""
 	switch {
 	case force && own > o.WarnPercent:
 		reason = fmt.Sprintf("disk %d %% full, above diskSpaceWarningLevelRatio=%d", own, o.WarnPercent)
 	case force:
-		reason = fmt.Sprintf("disk %d %% full, above diskSpaceCleanForciblyRatio=%d", own, o.ForcePercent)
+		reason = fmt.Sprintf("disk %d %% full, above diskSpaceCleanForciblyRatio=%d", own, o.forcePercent())
 	case crowded:
-		reason = fmt.Sprintf("older than %d h, disk %d %% full", o.ReservedHours, p.Percent)
+		reason = fmt.Sprintf("older than %d h, disk %d %% full", o.reservedHours(), p.Percent)
 	case inTime:
-		reason = fmt.Sprintf("older than %d h", o.ReservedHours)
+		reason = fmt.Sprintf("older than %d h", o.reservedHours())
 	case manual:
-		reason = fmt.Sprintf("older than %d h, asked for", o.ReservedHours)
+		reason = fmt.Sprintf("older than %d h, asked for", o.reservedHours())
 	default:
 		return p
 	}
 
 	// The log stays in one piece, so the first segment that has to stay ends the round.
-	reserved := time.Duration(o.ReservedHours) * time.Hour
+	reserved := time.Duration(o.reservedHours()) * time.Hour
 	for i, f := range files {
 		mustStay := i == len(files)-1 || f.End > limit
 		if mustStay || p.Delete == o.BatchMax {
 			break
 		}
-		if !force && now.Before(f.Mtime.Add(reserved)) {
+		expired := !f.Ageless && !now.Before(f.Mtime.Add(reserved))
+		if !expired && (!force || f.Awaited) {
 			break
 		}
 		p.Delete++
@@ -228,6 +242,12 @@ type cleanTarget interface {
 	usage() ([]vfs.Usage, error)
 	// limit returns the position below which segments may be removed.
 	limit() int64
+	// uncommitted returns the oldest message that a Consumer waits for, and unconsumed that of Options.Backlogs.
+	uncommitted() awaited
+	unconsumed() awaited
+	// fitSpares deletes the spare segments that exceed the room on the disk, which may be negative. It reports whether there
+	// were any.
+	fitSpares(room int64) bool
 	// catchUp raises the limit as far as a checkpoint can.
 	catchUp(ctx context.Context) error
 	// flush returns when all that is appended is on disk.
@@ -258,6 +278,9 @@ type Cleaner struct {
 	level    int           // used percentage of the disk at the last call of judge
 	passed   passed        // keeps a jump of the wall clock from expiring segments
 	early    earlyDeletion
+	holder   atomic.Pointer[string] // see noteHolder
+	held     run.Seldom             // limits the warnings about it
+	recheck  time.Time              // when a held log is looked at again
 }
 
 func newCleaner(
@@ -344,6 +367,9 @@ func (c *Cleaner) wait(ctx context.Context, due <-chan time.Time) bool {
 			if c.early.stopped.Load() && c.early.worthDeleting(time.Now()) {
 				return true
 			}
+			if c.heldBy() != "" && time.Now().After(c.recheck) {
+				return true // the reader may have caught up
+			}
 			c.judge(now, o)
 		}
 	}
@@ -369,12 +395,21 @@ func (c *Cleaner) round(ctx context.Context, levelsOnly bool) (err error) {
 		c.manual.Add(-1)
 	}
 
-	if levelsOnly && fullest(usage) <= o.ForcePercent {
+	if levelsOnly && fullest(usage) <= o.forcePercent() {
 		o.ReservedHours = neverExpires
 		o.ForceDisabled = true
 	}
 	planUpTo := func(limit int64) cleanPlan {
 		return planClean(c.clock(), files, usage, limit, manual, o)
+	}
+	holder := ""
+	if wanted := planUpTo(math.MaxInt64); wanted.Delete > 0 {
+		began := time.Now()
+		stop := c.markAwaited(files, wanted.Forced, &o)
+		c.recheck = time.Now().Add(recheckShare * time.Since(began))
+		if planUpTo(math.MaxInt64).Delete < wanted.Delete {
+			holder = stop.by
+		}
 	}
 	plan := planUpTo(c.t.limit())
 	if want := planUpTo(math.MaxInt64); want.Delete > plan.Delete {
@@ -390,9 +425,14 @@ func (c *Cleaner) round(ctx context.Context, levelsOnly bool) (err error) {
 
 	// If this round makes room, judge the disk only afterwards, so that appends are not refused in between.
 	if plan.Delete == 0 {
+		c.noteHolder(holder)
 		c.judge(plan.Percent, &o)
 	} else {
 		defer func() {
+			if !plan.Forced {
+				holder = "" // the deletions have made enough room
+			}
+			c.noteHolder(holder)
 			err = errors.Join(err, c.look())
 		}()
 	}
@@ -422,7 +462,7 @@ func (c *Cleaner) round(ctx context.Context, levelsOnly bool) (err error) {
 		}
 
 		age := c.clock().Sub(files[i].Mtime)
-		early := plan.Forced && !c.archived && age < time.Duration(o.ReservedHours)*time.Hour
+		early := plan.Forced && !c.archived && age < time.Duration(o.reservedHours())*time.Hour
 		onlyForRoom := early && beyondSize(files[i:], c.t.limit(), o) == 0
 		if stopped = onlyForRoom && !c.mayDeleteEarly(); stopped {
 			break
@@ -477,7 +517,7 @@ func (c *Cleaner) warn(usage []vfs.Usage, o *RetentionOptions) {
 		if dir := c.t.dirs()[i]; dir != c.warned {
 			c.warned = dir
 			c.log.Warn("the disk fills up", "dir", dir, "used%", usedPercent(u), "diskMaxUsedSpaceRatio", o.MaxUsedPercent,
-				"diskSpaceCleanForciblyRatio", o.ForcePercent, "forced", !o.ForceDisabled && i == len(usage)-1,
+				"diskSpaceCleanForciblyRatio", o.forcePercent(), "forced", !o.ForceDisabled && i == len(usage)-1,
 				"diskSpaceWarningLevelRatio", o.WarnPercent)
 		}
 		return
@@ -572,6 +612,9 @@ func (s *Store) refuseAppends(cause int, err error) {
 	show := func(to *atomic.Pointer[error], causes []error) {
 		for i := range causes {
 			if now := causes[i]; now != nil {
+				if errors.As(now, new(*DiskLevelError)) || IsFull(now) {
+					now = s.cleaner.withHolder(now)
+				}
 				to.Store(&now)
 				return
 			}
@@ -646,6 +689,10 @@ func (t storeTarget) limitLocked() int64 {
 		limit = min(limit, s.o.Archive.Shared())
 	}
 	return s.holds.lowest(limit)
+}
+
+func (t storeTarget) fitSpares(room int64) bool {
+	return t.s.log.Alloc.FitSpares(room)
 }
 
 func (t storeTarget) catchUp(ctx context.Context) error {

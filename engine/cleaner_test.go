@@ -105,9 +105,9 @@ func TestRetentionOptions(t *testing.T) {
 	var o RetentionOptions
 	o.ensureDefaults()
 	require.Equal(t, RetentionOptions{
-		ReservedHours: 72, DeleteWhen: "04", MaxUsedPercent: 75, ForcePercent: 85, WarnPercent: 90, BatchMax: 10,
-		Interval: 10 * time.Second, Pause: 100 * time.Millisecond,
+		DeleteWhen: "04", MaxUsedPercent: 75, WarnPercent: 90, BatchMax: 10, Interval: 10 * time.Second, Pause: 100 * time.Millisecond,
 	}, o)
+	require.Equal(t, [2]int{72, 85}, [2]int{o.reservedHours(), o.forcePercent()})
 	o = RetentionOptions{MaxUsedPercent: 99, ForcePercent: 99, WarnPercent: 99}
 	o.ensureDefaults()
 	require.Equal(t, [3]int{95, 85, 90}, [3]int{o.MaxUsedPercent, o.ForcePercent, o.WarnPercent})
@@ -152,6 +152,9 @@ func (f *fakeTarget) usage() ([]vfs.Usage, error) {
 }
 
 func (f *fakeTarget) dirs() []string                { return []string{"log"} }
+func (f *fakeTarget) uncommitted() awaited          { return nothingAwaited }
+func (f *fakeTarget) unconsumed() awaited           { return nothingAwaited }
+func (f *fakeTarget) fitSpares(int64) bool          { return false }
 func (f *fakeTarget) settle()                       {}
 func (f *fakeTarget) limit() int64                  { return f.at }
 func (f *fakeTarget) catchUp(context.Context) error { f.at = max(f.at, f.behind); return nil }

@@ -28,7 +28,7 @@ const (
 )
 
 // Consumer returns the consumer with this name of a queue, which need not exist yet. It resumes at its last commit. A new one
-// begins at the oldest message, and holds [Store.Trim] back from now on. Use one Consumer at a time for a name and a queue.
+// begins at the oldest message, and holds [Store.Trim] and retention back from now on. Use one Consumer at a time for a name and a queue.
 //
 // Errors: [ErrUnsupported] for an impossible name or queue; a [CorruptionError] if the file of the offsets is corrupt.
 func (s *Store) Consumer(name, topic string, queueID int32) (*Consumer, error) {
@@ -139,7 +139,7 @@ func (c *Consumer) Commit(ctx context.Context) error {
 	})
 }
 
-// Remove deletes the offset of the consumer, so that it no longer holds [Store.Trim] back.
+// Remove deletes the offset of the consumer, so that it no longer holds [Store.Trim] and retention back.
 func (c *Consumer) Remove() error {
 	return c.s.withConsumers(func(offsets consumerOffsets) error {
 		delete(offsets, c.key)

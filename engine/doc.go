@@ -29,7 +29,7 @@
 //	dispatch* watch                       feeding queues and index; waiting for arrivals
 //	read* queueread archive               reads by position, key, time and queue offset; for an archive
 //	keeper acked ownfiles                 checkpoints; how far the log was acknowledged; corrupt small files
-//	cleaner earlydeletion                 retention and disk levels; deletions that free nothing
+//	cleaner earlydeletion backlog         retention and disk levels; deletions that free nothing; what readers wait for
 //	passed standstill                     a clock that jumps; a disk that hangs
 //
 // # Goroutines of an open store

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -70,13 +71,26 @@ type earlyDeletion struct {
 	logged  time.Time
 }
 
-// usage reads the levels of the disks.
+// usage reads the levels of the disks. Spare segments go first if they would take the disk of the log past a threshold.
 func (c *Cleaner) usage() ([]vfs.Usage, error) {
 	usage, err := c.t.usage()
+	if err == nil && c.t.fitSpares(c.o.Load().room(usage[len(usage)-1])) {
+		usage, err = c.t.usage()
+	}
 	if err == nil {
 		c.early.note(usage[len(usage)-1].Free, time.Now())
 	}
 	return usage, err
+}
+
+// room returns the bytes that a disk can take before its first threshold. They are negative beyond it.
+func (o *RetentionOptions) room(u vfs.Usage) int64 {
+	if u.Total <= 0 {
+		return math.MaxInt64 // the file system reports no size
+	}
+	used := u.Total - u.Free
+	percent := min(o.MaxUsedPercent, o.forcePercent(), o.WarnPercent)
+	return (used+u.Avail)/100*int64(percent) - used
 }
 
 // deletedEarly looks for the effect of a deletion at once, before other writers blur it.

@@ -69,18 +69,19 @@ type Stats struct {
 	PreparedBytes      int64 // zeros written ahead; no log bytes
 	Stalls             int64 // appends that waited
 	Checkpoints        int64
-	OrderViolations    int64 // watermarks out of order; always 0
-	MaxUnflushed       int64 // W, the promised loss bound under async flush; 0 under sync
-	Queues             int   // consume queues, empty ones included
-	TailCacheBytes     int64 // memory of the newest part of the log
-	QueueCacheBytes    int64 // memory for queue entries that wait for their files
-	ScrubMemoryBytes   int64 // a second slot table, while the key index is checked
-	MappedBytes        int64 // of the log, mapped for readers
-	RecycledBytes      int64 // of the log, released from the page cache because new pages were slow to come
-	PendingBytes       int64 // appended but not written yet
-	RemovedBytes       int64 // removed by retention
-	ForcedBytes        int64 // the part of RemovedBytes that had not expired yet
-	ForcedStopped      bool  // early deletion is due, and stopped because it has freed no space
+	OrderViolations    int64  // watermarks out of order; always 0
+	MaxUnflushed       int64  // W, the promised loss bound under async flush; 0 under sync
+	Queues             int    // consume queues, empty ones included
+	TailCacheBytes     int64  // memory of the newest part of the log
+	QueueCacheBytes    int64  // memory for queue entries that wait for their files
+	ScrubMemoryBytes   int64  // a second slot table, while the key index is checked
+	MappedBytes        int64  // of the log, mapped for readers
+	RecycledBytes      int64  // of the log, released from the page cache because new pages were slow to come
+	PendingBytes       int64  // appended but not written yet
+	RemovedBytes       int64  // removed by retention
+	ForcedBytes        int64  // the part of RemovedBytes that had not expired yet
+	ForcedStopped      bool   // early deletion is due, and stopped because it has freed no space
+	HeldBy             string // early deletion is due, and stopped by a reader: its name, and what to do
 
 	Repairs, RepairedBytes int64 // corrupt ranges of the log that were replaced by a sound copy, and their size
 	Losses, LostBytes      int64 // those of which there was none

@@ -125,5 +125,5 @@ func (s *Store) scrubOptions() (ScrubOptions, time.Duration) {
 	if o.Retention.Disabled {
 		return o.Scrub, 24 * time.Hour
 	}
-	return o.Scrub, min(24*time.Hour, max(time.Duration(o.Retention.ReservedHours)*time.Hour/3, time.Minute))
+	return o.Scrub, min(24*time.Hour, max(time.Duration(o.Retention.reservedHours())*time.Hour/3, time.Minute))
 }

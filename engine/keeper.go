@@ -97,7 +97,7 @@ func (k *keeper) begin(ctx context.Context, ld *loaded) error {
 	}
 	s.log.ResumeTime(s.log.DispatchedTime.Load())
 	if r := s.o.Retention; !r.Disabled {
-		s.log.WarnOfLongStop(float64(r.ReservedHours))
+		s.log.WarnOfLongStop(float64(r.reservedHours()))
 	}
 
 	abortPath := path.Join(s.o.Dir, abortName)

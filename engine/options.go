@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"iter"
 	"log/slog"
 	"path"
 	"path/filepath"
@@ -114,6 +115,9 @@ type Options struct {
 
 	Retention RetentionOptions
 	Scrub     ScrubOptions
+	// Backlogs yields the messages that readers other than a [Consumer] wait for. No segment with one is deleted to make room on
+	// the disk. It is called only while that disk is too full, and may read the store. nil: there are none.
+	Backlogs iter.Seq[Backlog]
 
 	// Stamp writes queue offset, position and store time into an encoded record, inside the
 	// append lock. nil: [message.StampRecord].

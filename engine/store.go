@@ -234,6 +234,9 @@ func (s *Store) maxUnflushed() int64 {
 func (s *Store) start() {
 	s.group = run.New(context.Background(), "engine")
 	s.queues.Group = s.group
+	s.cleaner = newCleaner(storeTarget{s}, s.o.Retention, s.o.Clock, s.cleaned)
+	s.cleaner.log = s.o.Logger
+	s.cleaner.archived = s.o.Archive != nil
 	s.log.Start(s.group, func(err error) { s.refuseAppends(refusedAllocator, err) })
 	s.group.Go("unmapper", s.mapped.Run)
 
@@ -254,9 +257,6 @@ func (s *Store) start() {
 		s.group.Go("index", s.runIndexRebuilds)
 	}
 	s.group.Go("keeper", s.keeper.run)
-	s.cleaner = newCleaner(storeTarget{s}, s.o.Retention, s.o.Clock, s.cleaned)
-	s.cleaner.log = s.o.Logger
-	s.cleaner.archived = s.o.Archive != nil
 	s.group.Go("standstill", s.watchDisk)
 	s.group.Go("touch", s.touchDisk)
 }
@@ -494,6 +494,7 @@ func (s *Store) Stats() Stats {
 		RemovedBytes:       s.removed.Load(),
 		ForcedBytes:        s.forced.Load(),
 		ForcedStopped:      s.cleaner.early.stopped.Load(),
+		HeldBy:             s.cleaner.heldBy(),
 		QueueRebuilds:      s.queues.Rebuilds.Load(),
 		RecycledBytes:      l.Pages.Released.Load(),
 		MappedBytes:        s.mapped.Bytes(),

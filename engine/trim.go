@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"rmq/engine/format"
 	"rmq/engine/mappedfile"
 )
 
@@ -39,15 +38,11 @@ func (s *Store) consumedUntil(offsets consumerOffsets) (int64, error) {
 
 	end := s.Dispatched() // first, so that the queues have all records below it
 	for _, q := range s.queues.All() {
-		e := [1]format.CQEntry{format.CQFiller}
-		for offset := max(slowest[QueueName{q.Topic(), q.ID()}], q.Min()); offset < q.Max() && e[0].IsFiller(); offset++ {
-			if _, err := q.Read(offset, e[:]); err != nil {
-				return 0, err
-			}
+		pos, err := positionFrom(q, slowest[QueueName{q.Topic(), q.ID()}])
+		if err != nil {
+			return 0, err
 		}
-		if !e[0].IsFiller() {
-			end = min(end, e[0].Offset)
-		}
+		end = min(end, pos)
 	}
 	return end, nil
 }

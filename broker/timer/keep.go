@@ -16,6 +16,13 @@ import (
 // keepPeriod is the time between two searches for records that retention will remove soon.
 const keepPeriod = time.Minute
 
+// RewriteBefore has the messages that wait before an offset written to the log again soon, so that their segments can be deleted.
+// It has no effect while another node leads.
+func (s *Service) RewriteBefore(offset int64) {
+	s.wanted.Store(offset)
+	s.Arrive()
+}
+
 // keep moves low up to the first record that waits, so that the next master does not read the earlier ones. Then it
 // writes messages that have waited for long to the log again, before their files expire. It handles one chunk of the
 // queue in a call, and reports whether it did. It is called when nothing is due.
@@ -58,7 +65,7 @@ func (s *Service) keep(ctx context.Context, now time.Time) (more bool, err error
 		s.o.Logger.Info("all pending timed messages are at the end of the timer topic: " +
 			"stop this broker now, and Apache's broker can resume from there")
 	}
-	end = max(end, s.handed, s.redone)
+	end = max(end, s.handed, s.redone, s.urged)
 	end = min(end, s.read)
 	young := low >= end
 	if young && s.dense != low+1 {
@@ -66,6 +73,7 @@ func (s *Service) keep(ctx context.Context, now time.Time) (more bool, err error
 	}
 	if low >= end {
 		s.checked = now
+		s.urged = 0
 		return false, nil
 	}
 

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmq/engine"
@@ -93,6 +94,7 @@ type Service struct {
 	arrived chan struct{}
 
 	complain run.Seldom
+	wanted   atomic.Int64 // see RewriteBefore
 
 	// For the goroutine that delivers.
 	index   *index
@@ -135,6 +137,7 @@ type Service struct {
 	sent    Sent      // that record
 	noted   int64     // State.Log of the last state that was marked for saving
 	checked time.Time // the last search for old records
+	urged   int64     // waiting records before this offset are written again, whatever their age
 
 	mu     sync.Mutex
 	state  State
@@ -313,6 +316,10 @@ func (s *Service) Step(ctx context.Context) (next time.Duration, err error) {
 		return 0, nil // the next step begins again
 	}
 	s.now = now
+	if offset := s.wanted.Swap(0); offset > s.low {
+		s.urged = offset
+		s.checked = time.Time{}
+	}
 	due := s.takeDue(now)
 	if len(due) > 0 {
 		err := s.deliver(ctx, due)

@@ -223,7 +223,7 @@ func (s *Service) fate(r *leadership, half *message.Record, end int64) fate {
 		return giveUp
 	case times > 0 || max(s.age(half)-s.stepped(r, half.QueueOffset), known) > limit:
 		return ask
-	case end-half.QueueOffset > rewriteCount:
+	case end-half.QueueOffset > rewriteCount, half.QueueOffset < s.urged.Load():
 		return rewrite
 	case max(s.since(half.StoreTimestamp), known) > rewriteAge:
 		return rewrite
@@ -405,6 +405,21 @@ func (s *Service) Pending(ctx context.Context) ([][2]int64, error) {
 	s.mu.Unlock()
 	return w.openRanges(), nil
 }
+
+// Oldest returns the offset in [HalfTopic] before which all transactions have ended. A node that does not lead goes by the saved
+// progress.
+func (s *Service) Oldest() int64 {
+	saved, _ := s.o.Broker.Progress(HalfTopic)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.master == nil {
+		return saved
+	}
+	return s.master.low
+}
+
+// RewriteBefore has the next pass write the open half messages before an offset again, so that their segments can be deleted.
+func (s *Service) RewriteBefore(offset int64) { s.urged.Store(offset) }
 
 // IsOpen reports whether the transaction of the half message at pos still waits for its outcome.
 func (s *Service) IsOpen(ctx context.Context, pos int64) (bool, error) {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"rmq/engine"
@@ -111,6 +112,7 @@ var errDeleted = fmt.Errorf("%w: its topic was deleted", ErrEnded)
 type Service struct {
 	o        Options
 	complain run.Seldom
+	urged    atomic.Int64 // see RewriteBefore
 
 	mu     sync.Mutex
 	master *leadership // nil on a slave

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"math"
 	"os"
 	"path"
 	"sync"
@@ -118,7 +119,9 @@ type Allocator struct {
 	slow    bool  // the lack of fallocate has been logged
 	reached int64 // the end of the zeros in the file that is being made
 
-	spares []*spare // of the files after that one, in order
+	sparing sync.Mutex // guards the fields below; held while a spare is awaited or deleted
+	spares  []*spare   // of the files after the one that is being made, in order
+	room    int64      // see FitSpares
 }
 
 // NewAllocator makes the allocator of q. Leftovers of an earlier process in the making directory
@@ -132,6 +135,7 @@ func NewAllocator(q *MappedFileQueue, o AllocatorOptions) *Allocator {
 		want:    -1,
 		urgent:  -1,
 		direct:  true,
+		room:    math.MaxInt64,
 	}
 }
 
@@ -257,7 +261,7 @@ func (a *Allocator) Run(ctx context.Context) error {
 		}
 	}
 
-	defer a.dropSpares()
+	defer a.FitSpares(math.MinInt64)
 
 	for {
 		// Take the channel under the same lock as want, so that no request is missed.

@@ -25,8 +25,11 @@ type spare struct {
 
 // orderSpares begins to make those of the files after start that are missing.
 func (a *Allocator) orderSpares(start int64) {
+	a.sparing.Lock()
+	defer a.sparing.Unlock()
 	size := a.q.o.FileBytes
-	for n := int64(len(a.spares)); n < min(maxSpares, spareBytes/size); n++ {
+	for n := int64(len(a.spares)); n < min(maxSpares, spareBytes/size) && a.room >= size; n++ {
+		a.room -= size
 		s := &spare{start: start + (n+1)*size, maker: run.New(context.Background(), "segments")}
 		a.spares = append(a.spares, s)
 		s.maker.Go("spare", func(context.Context) (err error) {
@@ -39,6 +42,8 @@ func (a *Allocator) orderSpares(start int64) {
 // takeSpare returns the spare that begins at start. Without one it removes all others, since the log has moved or the disk is
 // failing, and the caller's own attempt finds the cause.
 func (a *Allocator) takeSpare(start int64) (_ draft, ok bool) {
+	a.sparing.Lock()
+	defer a.sparing.Unlock()
 	if len(a.spares) > 0 {
 		s := a.spares[0]
 		if s.maker.Wait() == nil && s.start == start {
@@ -46,18 +51,33 @@ func (a *Allocator) takeSpare(start int64) (_ draft, ok bool) {
 			return s.draft, true
 		}
 	}
-	a.dropSpares()
+	a.dropSparesFrom(0)
 	return draft{}, false
 }
 
-func (a *Allocator) dropSpares() {
+// FitSpares sets the bytes that further spares may take. If they are negative, it deletes spares to make up for them, and
+// reports whether there were any.
+func (a *Allocator) FitSpares(room int64) bool {
+	a.sparing.Lock()
+	defer a.sparing.Unlock()
+	have := len(a.spares)
+	keep := have
+	for a.room = room; a.room < 0 && keep > 0; keep-- {
+		a.room += a.q.o.FileBytes
+	}
+	a.dropSparesFrom(keep)
+	return keep < have
+}
+
+// dropSparesFrom deletes all but the first n spares. Called with sparing held.
+func (a *Allocator) dropSparesFrom(n int) {
 	var err error
-	for _, s := range a.spares {
+	for _, s := range a.spares[n:] {
 		if s.maker.Wait() == nil {
 			err = errors.Join(err, a.discard(s.draft))
 		}
 	}
-	a.spares = nil
+	a.spares = a.spares[:n]
 	if err != nil {
 		a.o.Logger.Warn("cannot remove spare segments: the next start does", "dir", a.q.o.Making, "err", err)
 	}

@@ -109,3 +109,29 @@ func TestSpareSyncsItsName(t *testing.T) {
 		require.ErrorIs(t, l.q.Find(l.end.Load()-1).Sync(), syscall.EIO)
 	})
 }
+
+// Proves that spares are deleted when the disk needs their space, and come back only once it has room for them.
+func TestSparesYieldSpace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newRacingLog(t)
+		defer l.close()
+		spares := func() int {
+			time.Sleep(10 * fileTime)
+			entries, err := l.heap.ReadDir(l.q.o.Making)
+			require.NoError(t, err)
+			return len(entries)
+		}
+		l.fill(t, 5)
+		require.Equal(t, maxSpares, spares())
+		require.False(t, l.a.FitSpares(0))
+		require.True(t, l.a.FitSpares(-1))
+		require.Equal(t, maxSpares-1, spares())
+		require.True(t, l.a.FitSpares(-10*fileBytes))
+		l.fill(t, 5)
+		require.Zero(t, spares())
+
+		require.False(t, l.a.FitSpares(100*fileBytes))
+		l.fill(t, 5)
+		require.Equal(t, maxSpares, spares())
+	})
+}

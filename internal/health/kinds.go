@@ -320,7 +320,7 @@ var kinds = map[Kind]traits{
 	},
 	EarlyDeletion: {
 		severity: Critical,
-		effect:   "consumers that are behind lose messages",
+		effect:   "messages go before fileReservedTime; with cleanUnconsumedEnable=true, consumers that are behind lose some",
 		action:   "make room now",
 	},
 	EarlyDeletionStopped: {

@@ -131,6 +131,7 @@ type Config struct {
 	DiskCleanForcibly     int           `prop:"diskSpaceCleanForciblyRatio,live,max=100,clamp=30..85"`
 	DiskWarning           int           `prop:"diskSpaceWarningLevelRatio,live,max=100,clamp=35..90"`
 	CleanFileForcibly     bool          `prop:"cleanFileForciblyEnable,live"`
+	CleanUnconsumed       bool          `prop:"cleanUnconsumedEnable,live"`
 	CleanResourceInterval time.Duration `prop:"cleanResourceInterval,live,unit=ms,min=1"`
 	DeleteFilesInterval   time.Duration `prop:"deleteCommitLogFilesInterval,live,unit=ms,min=1"`
 	DeleteFileBatchMax    int           `prop:"deleteFileBatchMax,live,min=1"`
@@ -463,6 +464,7 @@ func (c *Config) review(r *config.Review) {
 	c.reviewAdvertised(r)
 	c.reviewExporter(r)
 	c.reviewStore(r)
+	c.reviewImplied(r)
 	c.reviewTier(r)
 	c.reviewReplication(r)
 	c.reviewTLS(r)

@@ -72,6 +72,7 @@ func TestConfigEngineDefaults(t *testing.T) {
 	require.NoError(t, err)
 	got, want := s.Get().EngineOptions(), engine.Options{Dir: "/h/store", Cluster: "DefaultCluster"}
 	want.Scrub.Enabled = true // an embedded store has no scrubber unless it asks for one
+	want.Retention = engine.RetentionOptions{ReservedHours: 72, ForcePercent: 85}
 	got.EnsureDefaults()
 	want.EnsureDefaults()
 	for _, o := range []*engine.Options{&got, &want} {
@@ -171,7 +172,7 @@ func TestConfigAsksHost(t *testing.T) {
 func TestGuideFiles(t *testing.T) {
 	master := func(name string) Config {
 		c := DefaultConfig()
-		c.BrokerName, c.FileReservedTime = name, 48*time.Hour
+		c.BrokerName, c.FileReservedTime, c.FlushDiskType = name, 48*time.Hour, "ASYNC_FLUSH"
 		return c
 	}
 	replica := func(name string, id int64, role string) Config {
@@ -191,6 +192,7 @@ func TestGuideFiles(t *testing.T) {
 		return c
 	}
 	guide := DefaultConfig()
+	guide.FlushDiskType = "ASYNC_FLUSH"
 	guide.BrokerClusterName, guide.BrokerName, guide.NamesrvAddr = "rocketmq-cluster", "broker-a", []string{"rocketmq-nameserver1:9876", "rocketmq-nameserver2:9876"}
 	guide.DefaultTopicQueueNums, guide.BrokerIP1, guide.BrokerIP2, guide.FileReservedTime = 4, "192.168.0.10", "192.168.0.10", 120*time.Hour
 	guide.DiskMaxUsed, guide.StorePathRootDir, guide.MaxMessageSize, guide.SendThreads, guide.PullThreads = 88, "/data/rocketmq/store", 65536, 128, 128
@@ -337,17 +339,18 @@ func TestConfigNotices(t *testing.T) {
 		"abortFile=/c":                      "abortFile: it stays at /h/store/abort, as in Apache",
 		"diskMaxUsedSpaceRatio=98":          "diskMaxUsedSpaceRatio: 98 counts as 95, the range is 10 to 95",
 		"diskSpaceWarningLevelRatio=95":     "diskSpaceWarningLevelRatio: 95 counts as 90, the range is 35 to 90",
-		"diskSpaceCleanForciblyRatio=1":     "diskSpaceCleanForciblyRatio: 1 counts as 30, the range is 30 to 85",
-		"registerNameServerPeriod=5000":     "registerNameServerPeriod: 5000 counts as 10000, the range is 10000 to 60000",
-		"syncFlushTimeout=5000":             "syncFlushTimeout: Apache's clients give up after 3000 ms: they will report a timeout where this broker still waits for the disk",
-		"slaveTimeout=3000":                 "slaveTimeout: Apache's clients give up after 3000 ms: they will report a timeout where this broker still waits for a slave",
-		"slaveTimeout=2999":                 "",
-		"haSlaveFallbehindMax=1M":           "haSlaveFallbehindMax: read as haMaxGapNotInSync=1M",
-		"inSyncReplicas=2":                  "inSyncReplicas: ASYNC_MASTER waits for no slave: use SYNC_MASTER",
-		"haStrict=true":                     "haStrict: ASYNC_MASTER waits for no slave: use SYNC_MASTER",
-		"timerPrecisionMs=100":              "timerPrecisionMs: has no effect here: timed messages arrive to the millisecond",
-		"defaultTopicQueueNum=3":            "defaultTopicQueueNum: unknown key, did you mean defaultTopicQueueNums?",
-		"fileReserverdTime=48":              "fileReserverdTime: read as fileReservedTime=48",
+		"diskSpaceCleanForciblyRatio=1": "diskSpaceCleanForciblyRatio: 1 counts as 30, the range is 30 to 85|" +
+			"broker.conf:1: diskSpaceCleanForciblyRatio: a full disk deletes unconsumed messages: cleanUnconsumedEnable=false prevents that",
+		"registerNameServerPeriod=5000": "registerNameServerPeriod: 5000 counts as 10000, the range is 10000 to 60000",
+		"syncFlushTimeout=5000":         "syncFlushTimeout: Apache's clients give up after 3000 ms: they will report a timeout where this broker still waits for the disk",
+		"slaveTimeout=3000":             "slaveTimeout: Apache's clients give up after 3000 ms: they will report a timeout where this broker still waits for a slave",
+		"slaveTimeout=2999":             "",
+		"haSlaveFallbehindMax=1M":       "haSlaveFallbehindMax: read as haMaxGapNotInSync=1M",
+		"inSyncReplicas=2":              "inSyncReplicas: ASYNC_MASTER waits for no slave: use SYNC_MASTER",
+		"haStrict=true":                 "haStrict: ASYNC_MASTER waits for no slave: use SYNC_MASTER",
+		"timerPrecisionMs=100":          "timerPrecisionMs: has no effect here: timed messages arrive to the millisecond",
+		"defaultTopicQueueNum=3":        "defaultTopicQueueNum: unknown key, did you mean defaultTopicQueueNums?",
+		"fileReserverdTime=48":          "fileReserverdTime: read as fileReservedTime=48",
 		"aclEnable=true\nauthenticationEnabled=true\nauthorizationEnabled=true\ninnerClientAuthenticationCredentials={\"accessKey\":\"a\",\"secretKey\":\"b\"}": "aclEnable: it changes nothing beside authenticationEnabled=true: plain_acl.yml is not read, see mqadmin importAcl",
 	} {
 		_, notices, err := onHost(text, "NAMESRV_ADDR=a:1")

@@ -2,8 +2,8 @@
 //
 // # Files
 //
-//	config configdefaults rules
-//		the keys, their review and their defaults; the limits of the review, for the help
+//	config configdefaults implied rules
+//		the keys, their review and their defaults; defaults that other keys change; the limits of the review, for the help
 //	config_keys rocksdb
 //		keys of Apache that have no effect here; stores that keep state in RocksDB
 //	config_replication config_store config_tier external exporter tls

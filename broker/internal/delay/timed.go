@@ -164,6 +164,22 @@ func (svc *Service) rewriteAge() time.Duration {
 	return age
 }
 
+// VacateTimed has the timed messages before a position written to the log again, and returns the offset from which messages wait
+// now. If they make up half of the log, copies would only fill the disk.
+func (svc *Service) VacateTimed(pos int64) (oldest int64) {
+	st := svc.Timer.State()
+	var bytes int64
+	if first, err := svc.Store.Entries(message.TopicTimer, 0, st.Low, 1); err == nil && len(first) > 0 {
+		for _, n := range st.Waiting {
+			bytes += n * int64(first[0].Size)
+		}
+	}
+	if bytes < (svc.Store.Max()-svc.Store.Min())/rewriteShare {
+		svc.Timer.RewriteBefore(svc.EndsAt(pos, message.TopicTimer, 0))
+	}
+	return st.Low
+}
+
 // ExtForm selects the form of an answer. Our slaves request the whole state of the timers. Apache's do not set the
 // field, and get the file timercheck.
 const (

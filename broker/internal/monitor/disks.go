@@ -56,6 +56,7 @@ const fillingPercent = 75
 // disks returns the faults of disks that still take writes.
 func (svc *Service) disks() (all []health.Condition) {
 	c := svc.Conf()
+	s := svc.Store.Stats()
 	fullest := ""
 	percent := 0
 	for _, dir := range svc.storeDirs() {
@@ -65,12 +66,15 @@ func (svc *Service) disks() (all []health.Condition) {
 		}
 	}
 	if percent >= min(max(c.DiskMaxUsed, fillingPercent), c.DiskCleanForcibly, c.DiskWarning) {
-		all = append(all, health.DiskFilling.New("the disk of %s is %d %% full, and sends are rejected above %d %%",
-			fullest, percent, c.DiskWarning))
+		held := ""
+		if s.HeldBy != "" {
+			held = "; the oldest messages are kept for " + s.HeldBy
+		}
+		all = append(all, health.DiskFilling.New("the disk of %s is %d %% full, and sends are rejected above %d %%%s",
+			fullest, percent, c.DiskWarning, held))
 	}
 
 	now := time.Now()
-	s := svc.Store.Stats()
 	if n := svc.forced.Growth(now, s.ForcedBytes, time.Minute); n > 0 {
 		all = append(all, health.EarlyDeletion.New("%s of messages were deleted early because the disk is too full", humanBytes(n)))
 	}

@@ -23,6 +23,15 @@ func (svc *Service) ProgressOf(group, topic string, queueID int32) clients.Progr
 	return p
 }
 
+// OldestOf returns the offset of the oldest message of a queue that a group has not consumed. Unlike ProgressOf it is exact for
+// any number of lite topics.
+func (svc *Service) OldestOf(group, topic string, queueID int32) int64 {
+	if c := svc.meta.Groups.Get(group); c != nil && c.LiteParent() == topic && queueID == lite.Queue {
+		return svc.receive.Lites.OldestOf(c)
+	}
+	return svc.storedProgress(group, topic, queueID).Oldest
+}
+
 // storedProgress is ProgressOf without regard to retention.
 func (svc *Service) storedProgress(group, topic string, queueID int32) clients.Progress {
 	g := []byte(group)

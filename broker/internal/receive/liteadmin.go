@@ -257,18 +257,7 @@ func lagIn(x *lite.Index, id lite.ID, open pop.Tally) (lag liteLag, ok bool) {
 
 // lagOf computes the lag of a group in all lite topics that it subscribes to.
 func (s *liteTopics) lagOf(g *protocol.SubscriptionGroupConfig) (lag liteLags) {
-	b := lite.Binding{Group: g.GroupName, Topic: g.LiteParent()}
-	x := s.Index(b.Topic)
-	if x == nil {
-		return lag
-	}
-
-	add := func(id lite.ID, last int64) {
-		lag.looked++
-		if low, _ := s.svc.Pops.Table.Position(liteKey(b, id)); last < low {
-			return
-		}
-		open := s.tally(b, id)
+	lag.looked = s.eachBehind(g, func(x *lite.Index, id lite.ID, last int64, open pop.Tally) {
 		lag.inFlight += open.InFlight
 		lag.retrying += open.Retrying
 		// An exact count reads the index, so only liteLagWalks lite topics get one.
@@ -281,18 +270,56 @@ func (s *liteTopics) lagOf(g *protocol.SubscriptionGroupConfig) (lag liteLags) {
 			lag.total += one.count
 			lag.each = append(lag.each, one)
 		}
-	}
+	})
+	return lag
+}
 
+// OldestOf returns the offset in the parent of the oldest message that a group may not have acknowledged.
+func (s *liteTopics) OldestOf(g *protocol.SubscriptionGroupConfig) int64 {
+	x := s.Index(g.LiteParent())
+	if x == nil {
+		return 0
+	}
+	oldest := x.Next() // the index has yet to read the later ones
+	s.eachBehind(g, func(x *lite.Index, id lite.ID, _ int64, open pop.Tally) {
+		if open.Open > 0 {
+			oldest = min(oldest, open.Low)
+		} else if fresh, err := x.Read(id, open.Next, 1); err != nil {
+			oldest = min(oldest, open.Next)
+		} else if len(fresh) > 0 {
+			oldest = min(oldest, fresh[0].Offset)
+		}
+	})
+	return oldest
+}
+
+// eachBehind calls f with each lite topic whose last message a group has not acknowledged. It returns the number of lite topics
+// that the group subscribes to.
+func (s *liteTopics) eachBehind(
+	g *protocol.SubscriptionGroupConfig,
+	f func(x *lite.Index, id lite.ID, last int64, open pop.Tally),
+) (looked int) {
+	b := lite.Binding{Group: g.GroupName, Topic: g.LiteParent()}
+	x := s.Index(b.Topic)
+	if x == nil {
+		return 0
+	}
+	look := func(id lite.ID, last int64) {
+		looked++
+		if low, _ := s.svc.Pops.Table.Position(liteKey(b, id)); last >= low {
+			f(x, id, last, s.tally(b, id))
+		}
+	}
 	if g.LiteWildcard() {
-		x.Each(add)
-		return lag
+		x.Each(look)
+		return looked
 	}
 	for _, id := range s.subs.Subscribed(b) {
 		if last, ok := x.Last(id); ok {
-			add(id, last.Offset)
+			look(id, last.Offset)
 		}
 	}
-	return lag
+	return looked
 }
 
 // ProgressOf returns the progress of a group in a queue of its parent topic, which ends at end.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"sync"
 
 	"rmq/auth"
@@ -35,6 +36,7 @@ type Options struct {
 	Tier      *tiering.Service
 	Witnesses witness.Client
 	Arrive    func(a *engine.Arrival)
+	Backlogs  iter.Seq[engine.Backlog]
 	Yield     func(handover func() error) error
 }
 
@@ -88,6 +90,7 @@ func (svc *Service) OpenStore(ctx context.Context) error {
 	o.Rebooted = svc.Env.Rebooted
 	o.Scrub.Others = svc.scrubOwn
 	o.Times = svc.Times
+	o.Backlogs = svc.opening.Backlogs
 	o.Events = storeevents.Listener(svc.Times.Event)
 	o.Events.Arrive = svc.opening.Arrive
 	o.Events.Poison = svc.Fail

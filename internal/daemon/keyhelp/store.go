@@ -166,7 +166,7 @@ var retentionKeys = group{"Retention", []text{
 	{
 		key:     "diskSpaceCleanForciblyRatio",
 		unit:    "percent",
-		meaning: "Disk usage above which the oldest segments are deleted before they expire, with `cleanFileForciblyEnable=true`.",
+		meaning: "Disk usage above which the oldest segments are deleted before they expire. See `cleanUnconsumedEnable`.",
 	},
 	{
 		key:     "diskSpaceWarningLevelRatio",
@@ -177,6 +177,11 @@ var retentionKeys = group{"Retention", []text{
 		key: "cleanFileForciblyEnable",
 		meaning: "Delete segments before they expire if the disk is nearly full. " +
 			"With `false`, they are kept, and sends are rejected at `diskSpaceWarningLevelRatio`.",
+	},
+	{
+		key: "cleanUnconsumedEnable",
+		meaning: "Let such early deletion take messages that are still to be consumed or delivered. " +
+			"If not set, it is `true` where `cleanFileForciblyEnable=true` or `diskSpaceCleanForciblyRatio` is written.",
 	},
 	{
 		key:     "cleanResourceInterval",

@@ -66,7 +66,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.node_id }} is filling up"
-          action: "Make room, or keep messages for less time: mqadmin updateBrokerConfig -c CLUSTER -k fileReservedTime -v HOURS. Above 85 % messages go before their time, above 90 % sends are rejected."
+          action: "Make room, or keep messages for less time: mqadmin updateBrokerConfig -c CLUSTER -k fileReservedTime -v HOURS. Above 85 % consumed messages go before their time, above 90 % sends are rejected."
       - alert: RmqMessagesRemovedEarly
         expr: rmq_condition{kind="early-deletion"}
         labels: {severity: critical}

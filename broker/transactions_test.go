@@ -188,3 +188,28 @@ func TestTransactionCheck(t *testing.T) {
 	require.Equal(t, []string{"who knows"}, p.pull("G", "T", 0, 0, "*", 0).bodies())
 	require.Contains(t, p.refused(request(protocol.RequestResumeCheckHalfMessage, "msgId", given.ID().String()), protocol.ResponseSystemError), "ended")
 }
+
+// Proves that by default a transaction outlasts any number of intervals without a producer, is not written again meanwhile, and
+// then gets all its checks; and that a written transactionCheckMax counts the intervals.
+func TestUnaskedChecks(t *testing.T) {
+	t.Parallel()
+	start := func(keys ...string) (*Broker, func(topic string) int64) {
+		b, p := startSmall(t, append(keys, "transactionTimeOut=1", "transactionCheckInterval=5")...)
+		p.require(p.call(half("T", "paid")), protocol.ResponseSuccess)
+		return b, func(topic string) int64 {
+			_, high, _ := b.node.Store.QueueRange(topic, 0)
+			return high
+		}
+	}
+	b, end := start()
+	_, patient := start("transactionCheckMax=2", "transactionCountUnaskedEnable=false")
+	_, written := start("transactionCheckMax=40")
+	until(t, "the written limit is reached", func() bool { return written(names.TopicTransMaxTime) == 1 })
+	require.Zero(t, end(names.TopicTransMaxTime)+patient(names.TopicTransMaxTime))
+	require.EqualValues(t, 1, end(names.TopicTransHalf))
+
+	side := &consumerSide{}
+	dial(t, b, b.node.Conf().ListenPort, side).beat("c1", "")
+	until(t, "it is given up", func() bool { return end(names.TopicTransMaxTime) == 1 })
+	until(t, "all checks have come", func() bool { return len(side.of(protocol.RequestCheckTransactionState)) == 15 })
+}

@@ -16,8 +16,8 @@ type MessageModel int
 const (
 	// Clustering shares the queues; offsets are kept by the brokers.
 	Clustering MessageModel = iota
-	// Broadcasting gives every member all messages; offsets are kept in a file of the machine, and a
-	// message whose handler fails is not delivered again.
+	// Broadcasting gives every member all messages; offsets are kept in a file of the machine. A message
+	// whose handler fails stays in this member, and comes again after 1 s, 5 s, 10 s, 30 s and then every minute.
 	Broadcasting
 )
 
@@ -46,6 +46,7 @@ type RetryError struct {
 	From int
 	// DelayLevel is for concurrent consumers: the level after which the message comes again, 0 for the
 	// broker's choice (10 s, 30 s, 1 m … with every attempt), negative for the dead letter queue at once.
+	// A broadcasting consumer has the default levels, and drops the message for a negative one.
 	DelayLevel int
 	// After is for ordered consumers: how long the queue rests, 10 ms to 30 s. Default 1 s.
 	After time.Duration
@@ -87,6 +88,7 @@ type PushConsumerOptions struct {
 
 	// MaxReconsumeTimes is the number of retries before a message goes to the dead letter queue.
 	// Default: 16 for concurrent consumers, without limit for ordered ones. Negative: the default.
+	// Broadcasting consumers have no dead letters: a concurrent one drops the message, so its default is no limit too.
 	MaxReconsumeTimes int
 	// ConsumeTimeout is the time after which a concurrent consumer sends a message back although its handler still
 	// runs. Default 15 min.

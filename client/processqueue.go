@@ -1,6 +1,8 @@
 package client
 
 import (
+	"bytes"
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -25,9 +27,10 @@ type processQueue struct {
 	mu      sync.Mutex
 	slots   []slot // slots[head:] are in use
 	head    int
-	count   int   // messages in slots[head:] that are not done
-	bytes   int   // size of their bodies
-	next    int64 // offset after the newest message put
+	count   int    // messages in slots[head:] that are not done
+	bytes   int    // size of their bodies
+	next    int64  // offset after the newest message put
+	parked  []slot // failed messages of a broadcasting consumer that have left slots, by offset; they count as cached
 	dropped bool
 
 	lastPull    time.Time // when a pull was last answered
@@ -88,19 +91,16 @@ func (p *processQueue) put(msgs []*MessageExt, memory int) []*MessageExt {
 // find returns the slot of an offset, or nil. The caller holds mu.
 func (p *processQueue) find(offset int64) *slot {
 	inUse := p.slots[p.head:]
-	i, ok := slices.BinarySearchFunc(inUse, offset, func(s slot, o int64) int {
-		switch {
-		case s.offset < o:
-			return -1
-		case s.offset > o:
-			return 1
-		}
-		return 0
-	})
+	i, ok := search(inUse, offset)
 	if !ok {
 		return nil
 	}
 	return &inUse[i]
+}
+
+// search returns the place of an offset in ordered slots.
+func search(slots []slot, offset int64) (int, bool) {
+	return slices.BinarySearchFunc(slots, offset, func(s slot, o int64) int { return cmp.Compare(s.offset, o) })
 }
 
 // start notes that a handler has the messages from now on.
@@ -123,18 +123,59 @@ func (p *processQueue) done(msgs []*MessageExt, note func(commit int64)) {
 
 	changed := false
 	for _, m := range msgs {
-		if s := p.find(m.QueueOffset); s != nil && !s.done {
-			s.done = true
-			s.msg = nil
-			if s.from.open--; s.from.open == 0 {
-				p.tap.release(s.from.bytes)
-			}
-			p.count--
+		s := p.find(m.QueueOffset)
+		i, isParked := search(p.parked, m.QueueOffset)
+		switch {
+		case isParked:
+			p.bytes -= p.parked[i].bytes
+			p.parked = slices.Delete(p.parked, i, i+1)
+		case s != nil && !s.done:
 			p.bytes -= s.bytes
-			changed = true
+			p.vacate(s)
+		default:
+			continue
 		}
+		p.count--
+		changed = true
 	}
+	p.advance()
+	if changed && !p.dropped {
+		note(p.first())
+	}
+}
 
+// park keeps the offset to commit before a message that waits for another try, and lets later ones pass it by any distance.
+// It returns a copy that does not hold the memory of the whole response.
+func (p *processQueue) park(m *MessageExt) *MessageExt {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	s := p.find(m.QueueOffset)
+	if s == nil || s.done {
+		return m // it is parked already
+	}
+	i, _ := search(p.parked, s.offset)
+	p.parked = slices.Insert(p.parked, i, slot{offset: s.offset, bytes: s.bytes})
+	p.vacate(s)
+	p.advance()
+
+	own := *m
+	own.Body = bytes.Clone(m.Body)
+	own.Properties = bytes.Clone(m.Properties)
+	own.raw = bytes.Clone(m.raw)
+	return &own
+}
+
+// vacate marks a slot as done, and releases its response after the last message. The caller holds mu.
+func (p *processQueue) vacate(s *slot) {
+	s.done = true
+	s.msg = nil
+	if s.from.open--; s.from.open == 0 {
+		p.tap.release(s.from.bytes)
+	}
+}
+
+// advance moves the head past the slots that are done. The caller holds mu.
+func (p *processQueue) advance() {
 	for p.head < len(p.slots) && p.slots[p.head].done {
 		p.slots[p.head] = slot{}
 		p.head++
@@ -143,15 +184,19 @@ func (p *processQueue) done(msgs []*MessageExt, note func(commit int64)) {
 		p.slots = slices.Delete(p.slots, 0, p.head)
 		p.head = 0
 	}
-
 	run.Wake(p.room)
-	if changed && !p.dropped {
-		note(p.first())
-	}
 }
 
 // first returns the lowest offset that is not consumed. The caller holds mu.
 func (p *processQueue) first() int64 {
+	if len(p.parked) > 0 {
+		return min(p.parked[0].offset, p.headOffset())
+	}
+	return p.headOffset()
+}
+
+// headOffset is first without the parked messages.
+func (p *processQueue) headOffset() int64 {
 	if p.head < len(p.slots) {
 		return p.slots[p.head].offset
 	}
@@ -165,7 +210,7 @@ func (p *processQueue) skipTo(next int64, note func(commit int64)) {
 	defer p.mu.Unlock()
 	p.next = max(p.next, next)
 	if p.head == len(p.slots) && !p.dropped {
-		note(p.next)
+		note(p.first())
 	}
 }
 
@@ -222,7 +267,7 @@ func (p *processQueue) full(maxCount, maxBytes, maxSpan int) string {
 		return "messages"
 	case p.bytes >= maxBytes:
 		return "bytes"
-	case maxSpan > 0 && p.count > 0 && p.next-p.first() > int64(maxSpan):
+	case maxSpan > 0 && p.count > 0 && p.next-p.headOffset() > int64(maxSpan):
 		return "span"
 	}
 	return ""

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"runtime/debug"
@@ -54,11 +55,12 @@ func (p *PushConsumer) consume(ctx context.Context, t task) {
 
 	// A message that the broker has taken back counts as consumed. The others stay in the process queue, which keeps
 	// the commit offset before them, and go to the handler again.
-	again := p.settle(ctx, failed, level, &consumed)
+	again := p.settle(ctx, t.aq, failed, level, &consumed)
 	p.finish(t.aq, consumed)
 	if len(again) > 0 {
+		pause := p.retryPause(again[0], level)
 		p.work.Go("again", func(context.Context) error {
-			if sleep(p.pulls.Context(), localRetryDelay) {
+			if sleep(p.pulls.Context(), pause) {
 				p.tasks.add(task{t.aq, again})
 			}
 			return nil
@@ -69,22 +71,39 @@ func (p *PushConsumer) consume(ctx context.Context, t task) {
 // localRetryDelay is the pause before the next local try with messages that could not be sent back.
 const localRetryDelay = 5 * time.Second
 
-// settle sends failed messages back and adds them to consumed. It returns those that could not be sent back.
-// A broadcast group drops failed messages instead.
+// broadcastLevels is the number of delay levels through which the retries of a broadcasting consumer rise, up to a minute.
+const broadcastLevels = 5
+
+// retryPause returns the time until m goes to the handler again.
+func (p *PushConsumer) retryPause(m *MessageExt, level int) time.Duration {
+	if p.opt.Model != Broadcasting {
+		return localRetryDelay
+	}
+	levels, _ := message.ParseDelayLevels(message.DefaultDelayLevels) // the constant is valid
+	return levels[min(cmp.Or(level, min(m.ReconsumeTimes, broadcastLevels)), len(levels))-1]
+}
+
+// settle sends failed messages back and adds them to consumed. It returns those that stay here for another try: the
+// broker has not taken them, or the group is broadcasting and has no retry topic.
 func (p *PushConsumer) settle(
 	ctx context.Context,
+	aq *assignedQueue,
 	failed []*MessageExt,
 	level int,
 	consumed *[]*MessageExt,
 ) (again []*MessageExt) {
+	local := p.opt.Model == Broadcasting
 	for _, m := range failed {
-		switch {
+		switch limit := p.opt.MaxReconsumeTimes; {
 		case ctx.Err() != nil:
 			continue // Close has interrupted the handler, so the next start gets the message again
-		case p.opt.Model == Broadcasting:
-			p.c.opt.Logger.Warn("message dropped: broadcasting consumer groups do not retry",
+		case local && (level < 0 || limit >= 0 && m.ReconsumeTimes >= limit):
+			p.c.opt.Logger.Warn("message dropped: broadcasting consumer groups have no dead letters",
 				"group", p.opt.Group, "queue", m.Queue, "offset", m.QueueOffset, "id", m.ID())
-		case !p.giveBack(ctx, m, level):
+		case local, !p.giveBack(ctx, m, level):
+			if local {
+				m = aq.pq.park(m)
+			}
 			m.ReconsumeTimes++
 			again = append(again, m)
 			continue

@@ -371,7 +371,8 @@ func TestPushOrderedUnlocksLater(t *testing.T) {
 	require.Greater(t, refused.Load(), int32(1))
 }
 
-// Proves that every broadcast member gets everything, remembers its place in a file, and drops what fails.
+// Proves that every broadcast member gets everything, remembers its place in a file, and drops what its handler
+// gives up.
 func TestPushBroadcast(t *testing.T) {
 	c := newFakeCluster(t, 1, "broker-a").createTopic("T", 2)
 	prod := newProducer(t, c.client())
@@ -379,7 +380,7 @@ func TestPushBroadcast(t *testing.T) {
 	dir := t.TempDir()
 	broadcast := func(o *PushConsumerOptions) { o.Model, o.OffsetDir = Broadcasting, dir }
 	named := func(name string) func(*Options) { return func(o *Options) { o.Instance = name } }
-	s1, s2 := newSink(nil), newSink(func(*MessageExt) error { return errors.New("no") })
+	s1, s2 := newSink(nil), newSink(func(*MessageExt) error { return &RetryError{DelayLevel: -1} })
 	p1 := startConsumer(t, c.client(named("one")), "T", Expression{}, s1.handle, broadcast)
 	startConsumer(t, c.client(named("two")), "T", Expression{}, s2.handle, broadcast)
 	require.Equal(t, want, sorted(s1.wait(t, 10)))
@@ -391,6 +392,46 @@ func TestPushBroadcast(t *testing.T) {
 	s3 := newSink(nil)
 	startConsumer(t, c.client(named("one")), "T", Expression{}, s3.handle, broadcast)
 	require.Equal(t, more, sorted(s3.wait(t, 4)))
+}
+
+// Proves that a broadcasting consumer gets a failed message again, also after a restart, while any number of later ones pass it.
+func TestPushBroadcastRetries(t *testing.T) {
+	t.Parallel()
+	c := newFakeCluster(t, 1, "broker-a").createTopic("T", 1)
+	want := sendAll(t, newProducer(t, c.client()), "T", 0, 40)
+	dir := t.TempDir()
+	start := func(s *sink, limit int) *PushConsumer {
+		return startConsumer(t, c.client(func(o *Options) { o.Instance = "one" }), "T", Expression{}, s.handle, func(o *PushConsumerOptions) {
+			o.Model, o.OffsetDir, o.MaxSpan, o.PullBatch, o.MaxReconsumeTimes = Broadcasting, dir, 4, 2, limit
+		})
+	}
+	failThird := func(m *MessageExt) error {
+		if m.QueueOffset == 3 {
+			return errors.New("the database is busy")
+		}
+		return nil
+	}
+	q := MessageQueue{Topic: "T", BrokerName: "broker-a"}
+	awaitCached := func(p *PushConsumer, n int) {
+		require.Eventually(t, func() bool { return p.find(q).pq.pending() == n }, patience, time.Millisecond)
+	}
+
+	s := newSink(failThird)
+	p := start(s, 0)
+	require.Equal(t, sorted(append(slices.Clone(want), want[3])), sorted(s.wait(t, 41)))
+	awaitCached(p, 1)
+	require.NoError(t, p.Close(t.Context()))
+
+	// With a limit it is dropped after its retry, and the offset moves on.
+	s = newSink(failThird)
+	p = start(s, 1)
+	require.Equal(t, sorted(append(slices.Clone(want[3:]), want[3])), sorted(s.wait(t, 38)))
+	awaitCached(p, 0)
+	require.NoError(t, p.Close(t.Context()))
+	more := sendAll(t, newProducer(t, c.client()), "T", 40, 41)
+	s = newSink(nil)
+	start(s, 0)
+	require.Equal(t, more, s.wait(t, 1))
 }
 
 // Proves that pulling pauses while handlers hold as much as is allowed, and goes on afterwards.

@@ -20,6 +20,7 @@ import (
 	"rmq/internal/lab/labtest"
 	"rmq/message"
 	v2 "rmq/proxy/v2"
+	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 
@@ -198,6 +199,44 @@ func TestCheckByOtherBroker(t *testing.T) {
 		require.NoError(t, err)
 		if check := cmd.GetRecoverOrphanedTransactionCommand(); check != nil {
 			require.Equal(t, "open", string(check.Message.Body))
+			return
+		}
+	}
+}
+
+// Proves that checks do not count while a producer is registered and has no stream.
+func TestChecksWithoutStream(t *testing.T) {
+	t.Parallel()
+	a := newPlace(t, "transactionTimeOut", "1", "transactionCheckInterval", "50").start(t)
+	u := a.user(t, "shop")
+	open := func(ctx context.Context) v2.MessagingService_TelemetryClient {
+		stream, err := u.Telemetry(ctx)
+		require.NoError(t, err)
+		require.NoError(t, stream.Send(&v2.TelemetryCommand{Command: &v2.TelemetryCommand_Settings{Settings: producerOf("t")}}))
+		return stream
+	}
+	ctx, hangUp := context.WithCancel(u.ctx)
+	_, err := open(ctx).Recv()
+	require.NoError(t, err)
+	hangUp()
+	m := note("t", "1", "open")
+	m.SystemProperties.MessageType = v2.MessageType_TRANSACTION
+	u.send(m)
+	direct, err := remoting.NewClient(t.Context(), remoting.ClientOptions{})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, direct.Close()) }()
+	require.Eventually(t, func() bool {
+		req := protocol.NewRequest(protocol.RequestGetMaxOffset)
+		protocol.EncodeExt(req, protocol.QueueHeader{Topic: "RMQ_SYS_TRANS_HALF_TOPIC"})
+		resp, err := direct.Call(t.Context(), a.b.Config().ClientAddr(), req)
+		var copies protocol.OffsetResponse
+		return err == nil && protocol.DecodeExt(resp, &copies) == nil && copies.Offset > 25
+	}, time.Minute, 10*time.Millisecond, "it is checked more than 15 times")
+
+	for stream := open(u.ctx); ; {
+		cmd, err := stream.Recv()
+		require.NoError(t, err)
+		if cmd.GetRecoverOrphanedTransactionCommand() != nil {
 			return
 		}
 	}

@@ -96,7 +96,26 @@ func (c *client) recover(req *protocol.Command) {
 	})
 	if err != nil {
 		c.s.log.Debug("a producer was not asked how a transaction has ended", "client", c.id, "err", err)
+		c.notAsked(string(m.Topic), &h)
 	}
+}
+
+// notAsked tells the broker of a check that it must not count. To any other broker this is an unknown outcome.
+func (c *client) notAsked(topic string, check *protocol.CheckTransactionStateHeader) {
+	req := protocol.NewRequest(protocol.RequestEndTransaction)
+	protocol.EncodeExt(req, protocol.EndTransactionHeader{
+		Topic:                topic,
+		ProducerGroup:        topic,
+		TranStateTableOffset: check.TranStateTableOffset,
+		CommitLogOffset:      check.CommitLogOffset,
+		FromTransactionCheck: true,
+		MsgID:                check.MsgID,
+	})
+	req.Add(protocol.ExtNotAsked, "true")
+	c.s.group.TryGo("not asked", func(ctx context.Context) error {
+		c.s.callLeader(ctx, c, topic, check.BrokerName, true, req) // after an error the check counts
+		return nil
+	})
 }
 
 // RecallMessage implements v2.MessagingServiceServer.

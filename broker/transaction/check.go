@@ -2,6 +2,7 @@ package transaction
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sort"
@@ -112,11 +113,12 @@ func (s *Service) save(r *leadership, delay time.Duration) {
 type fate int
 
 const (
-	wait    fate = iota // leave it alone
-	rewrite             // write it again; it stays open
-	ask                 // write it again, and send a check to its producer
-	giveUp              // move it to GivenUpTopic
-	drop                // roll it back: its topic was deleted
+	wait     fate = iota // leave it alone
+	rewrite              // write it again; it stays open
+	postpone             // write it again, because no producer is online for its check
+	ask                  // write it again, and send a check to its producer
+	giveUp               // move it to GivenUpTopic
+	drop                 // roll it back: its topic was deleted
 )
 
 // job is one half message that a pass writes again.
@@ -194,7 +196,7 @@ func (s *Service) look(ctx context.Context, r *leadership, half *message.Record,
 	}
 
 	j := &job{fate: fate, place: p}
-	if err := s.prepare(ctx, j, half); err != nil {
+	if err := s.prepare(ctx, r, j, half); err != nil {
 		s.unlock(r, p.first)
 		if s.complain.Due("prepare") {
 			s.o.Logger.Error("a transaction cannot be checked, the others are: it waits for its producer",
@@ -210,25 +212,74 @@ func (s *Service) look(ctx context.Context, r *leadership, half *message.Record,
 func (s *Service) fate(r *leadership, half *message.Record, end int64) fate {
 	o := s.o.Broker.Settings()
 	known := s.known(r, half.QueueOffset)
-	times, _ := strconv.Atoi(string(half.Properties.Get(PropCheckTimes)))
+	times := s.checks(r, half)
 	limit := o.Timeout
 	if own, ok := ownImmunity(half); ok {
 		limit = own
 	}
+
+	due := times > 0 || half.Properties.Get(propUnasked) != nil || max(s.age(half)-s.stepped(r, half.QueueOffset), known) > limit
+	old := end-half.QueueOffset > rewriteCount ||
+		half.QueueOffset < s.urged.Load() ||
+		max(s.since(half.StoreTimestamp), known) > rewriteAge
 
 	switch {
 	case s.deleted(half):
 		return drop
 	case times >= o.CheckMax:
 		return giveUp
-	case times > 0 || max(s.age(half)-s.stepped(r, half.QueueOffset), known) > limit:
+	case due && (o.CountUnasked || s.o.Online == nil || s.o.Online(half)):
 		return ask
-	case end-half.QueueOffset > rewriteCount, half.QueueOffset < s.urged.Load():
-		return rewrite
-	case max(s.since(half.StoreTimestamp), known) > rewriteAge:
+	case due && o.UnaskedMax > 0 && s.unasked(r, half) >= o.UnaskedMax:
+		return giveUp
+	case due:
+		s.noProducer(string(half.Properties.Get(PropGroup)), errOffline)
+		if old {
+			return postpone
+		}
+	case old:
 		return rewrite
 	}
 	return wait
+}
+
+var errOffline = errors.New("no producer of the producer group is online")
+
+func (s *Service) noProducer(group string, err error) {
+	if s.complain.Due(group) {
+		s.o.Logger.Warn("no producer could be asked for the outcome of a transaction", "group", group, "err", err)
+	}
+}
+
+// checks returns the number of checks of a transaction that count.
+func (s *Service) checks(r *leadership, half *message.Record) int {
+	times, _ := strconv.Atoi(string(half.Properties.Get(PropCheckTimes)))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r.lost[half.QueueOffset] {
+		return times - 1
+	}
+	return times
+}
+
+// NotAsked takes back the check of the half message at an offset, which has reached no producer.
+func (s *Service) NotAsked(offset int64) {
+	_, end, _ := s.o.Store.QueueRange(HalfTopic, 0)
+	counts := s.o.Broker.Settings().CountUnasked
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	// The newest copies may not be in the queue yet.
+	if r := s.master; r != nil && !counts && offset < end+readCount && !r.has(offset) {
+		r.lost[offset] = true
+	}
+}
+
+// unasked returns the time for which a transaction has waited for a producer.
+func (s *Service) unasked(r *leadership, half *message.Record) time.Duration {
+	seconds, _ := number(half, propUnasked)
+	// A master writes it again after rewriteAge, so in any longer time there was none.
+	since := min(max(s.since(half.StoreTimestamp), s.known(r, half.QueueOffset)), rewriteAge+s.o.Broker.Settings().Interval)
+	return time.Duration(seconds)*time.Second + since
 }
 
 // known returns a lower bound for the time that this master has had a half message. The store time of the message is no
@@ -261,12 +312,15 @@ func (s *Service) stepped(r *leadership, offset int64) time.Duration {
 }
 
 // prepare builds the records of a job: the copy, and for a check the message that goes to the producer.
-func (s *Service) prepare(ctx context.Context, j *job, half *message.Record) error {
-	times, _ := strconv.Atoi(string(half.Properties.Get(PropCheckTimes)))
+func (s *Service) prepare(ctx context.Context, r *leadership, j *job, half *message.Record) error {
+	times := s.checks(r, half)
 	if j.fate == ask {
 		times++
 	}
 	m := s.copyOf(half, times)
+	if j.fate == postpone {
+		m.Properties = message.AppendProperty(m.Properties, propUnasked, strconv.Itoa(int(s.unasked(r, half).Seconds())))
+	}
 	_, queue, err := half.Properties.Destination()
 	if err != nil {
 		return err
@@ -298,7 +352,7 @@ func (s *Service) prepare(ctx context.Context, j *job, half *message.Record) err
 // copyOf returns a copy of a half message that was checked so many times, to be stored again.
 func (s *Service) copyOf(half *message.Record, times int) message.Message {
 	p := make(message.Properties, 0, len(half.Properties)+PropertyRoom)
-	p = message.AppendPropertiesWithout(p, half.Properties, PropCheckTimes, PropPrepared, propFirst)
+	p = message.AppendPropertiesWithout(p, half.Properties, PropCheckTimes, PropPrepared, propFirst, propUnasked)
 	p = message.AppendProperty(p, PropCheckTimes, strconv.Itoa(times))
 	p = message.AppendProperty(p, propFirst, strconv.FormatInt(firstOf(half), 10))
 	return message.Message{
@@ -366,7 +420,8 @@ func (s *Service) retire(ctx context.Context, r *leadership, old []place, count 
 // moveOn makes the copy the current half message and unlocks the transaction. It sends the check if one is due.
 func (s *Service) moveOn(r *leadership, j *job) {
 	if j.fate == giveUp {
-		s.o.Logger.Warn("a transaction was checked too often: its message lies in "+GivenUpTopic+" now, "+
+		s.o.Logger.Warn("a transaction was checked too often, or has had no producer for fileReservedTime: "+
+			"its message lies in "+GivenUpTopic+" now, "+
 			"mqadmin resumeCheckHalfMessage has it checked again",
 			"topic", j.place.topic, "msgId", j.check.UniqueKey, "pos", j.at.Pos)
 		s.unlock(r, j.place.first)
@@ -386,10 +441,9 @@ func (s *Service) moveOn(r *leadership, j *job) {
 	c.Half = j.at.QueueOffset
 	c.Pos = j.at.Pos
 	message.StampRecord(c.Record, j.at.QueueOffset, j.at.Pos, j.at.StoreTime)
-	// The check counts even if no producer gets it.
-	if err := s.o.Broker.Ask(c); err != nil && s.complain.Due(c.Group) {
-		s.o.Logger.Warn("no producer could be asked for the outcome of a transaction",
-			"group", c.Group, "topic", j.place.topic, "msgId", c.UniqueKey, "err", err)
+	if err := s.o.Broker.Ask(c); err != nil {
+		s.NotAsked(c.Half)
+		s.noProducer(c.Group, err)
 	}
 }
 

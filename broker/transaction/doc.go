@@ -8,7 +8,7 @@
 //     [PropCheckTimes].
 //   - [OpTopic] names the finished half messages, by queue offset.
 //   - The offsets of [Group] in both topics are the start for the next master.
-//   - [GivenUpTopic] has the half messages that were checked too often.
+//   - [GivenUpTopic] has the half messages that were checked too often, or have waited too long for a producer.
 //
 // Memory has one bit for each half message after the oldest open one. So the first outcome wins: a second one finds the
 // bit set. After a crash between a committed message and its op record, the index finds the message.

@@ -159,7 +159,7 @@ func (s *Service) final(dst []byte, half *message.Record) (rec []byte, topic str
 	}
 	props := half.Properties
 	if props.Get(propFirst) != nil {
-		props = message.AppendPropertiesWithout(message.Properties(nil), props, propFirst)
+		props = message.AppendPropertiesWithout(message.Properties(nil), props, propFirst, propUnasked)
 	}
 
 	return s.o.Broker.Deliver(dst, &message.Message{

@@ -37,6 +37,9 @@ const (
 	PropPrepared = "TRAN_PREPARED_QUEUE_OFFSET"
 	// propFirst is the same in our copies. Apache treats a copy with PropPrepared as finished once the first one is.
 	propFirst = "TRAN_FIRST_QUEUE_OFFSET"
+	// propUnasked has the seconds for which a check has been due while no producer was online. A sum of short waits depends
+	// neither on a clock nor on the time for which no broker ran.
+	propUnasked = "TRAN_UNASKED_SEC"
 )
 
 // PropertyRoom is the room that the properties of a half message must leave for the checks of its transaction.
@@ -68,6 +71,10 @@ type Settings struct {
 	Timeout  time.Duration // the age of a transaction at which it is first checked
 	Interval time.Duration // between two passes over the open transactions
 	CheckMax int           // checks after which a transaction is given up
+	// UnaskedMax is the time without a producer after which it is given up too; 0: never.
+	UnaskedMax time.Duration
+	// CountUnasked makes checks count that no producer has got.
+	CountUnasked bool
 }
 
 // Broker is the broker around the service.
@@ -132,6 +139,8 @@ type Check struct {
 type Options struct {
 	Store  Store
 	Broker Broker
+	// Online reports whether a producer could be asked about a half message now. nil: always.
+	Online func(half *message.Record) bool
 	Clock  func() time.Time
 	Logger *slog.Logger
 }
@@ -148,6 +157,7 @@ type leadership struct {
 	// is closed when that work is over. It is nil until a goroutine waits.
 	busy  map[int64]chan struct{}
 	moved map[int64]int64 // the offset of the newest copy of a half message, by that of the first one
+	lost  map[int64]bool  // the open half messages whose last check has reached no producer
 	ops   []int64         // finished half messages that have no op record yet
 	marks []mark          // oldest first
 	began time.Time       // stands in for the time of the first mark, which has none
@@ -214,6 +224,7 @@ func (s *Service) SetMaster(master bool) {
 		kick:  make(chan struct{}, 1),
 		busy:  map[int64]chan struct{}{},
 		moved: map[int64]int64{},
+		lost:  map[int64]bool{},
 	}
 	s.master = r
 	// loadOpen counts the open transactions anew.
@@ -341,6 +352,7 @@ func (s *Service) finish(r *leadership, p place, needsOp bool, count func(c *Cou
 		return
 	}
 
+	delete(r.lost, p.at)
 	if r.moved[p.first] == p.at {
 		delete(r.moved, p.first)
 	}

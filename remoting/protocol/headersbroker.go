@@ -310,6 +310,9 @@ type EndTransactionHeader struct {
 	BrokerName           string `ext:"bname"`
 }
 
+// ExtNotAsked is the ext field of an END_TRANSACTION with which a gRPC port reports that it could not pass a check on.
+const ExtNotAsked = "notAsked"
+
 // CheckTransactionStateHeader is the header of CHECK_TRANSACTION_STATE.
 type CheckTransactionStateHeader struct {
 	Topic                string `ext:"topic"`

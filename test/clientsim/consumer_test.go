@@ -176,11 +176,11 @@ func (m *member) handle(_ context.Context, msgs []*client.MessageExt) error {
 	return nil
 }
 
-// rejects reports whether the handler fails this delivery. Pull and broadcasting consumers would not get it again.
+// rejects reports whether the handler fails this delivery. Pull consumers would not get it again.
 func (g *group) rejects(id int32) bool {
 	g.t.mu.Lock()
 	defer g.t.mu.Unlock()
-	if !g.fussy || g.kind.polls || g.kind.broadcast || id%37 != 1 || g.rejected[id] {
+	if !g.fussy || g.kind.polls || id%37 != 1 || g.rejected[id] {
 		return false
 	}
 	g.rejected[id] = true

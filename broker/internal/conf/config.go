@@ -211,6 +211,7 @@ type Config struct {
 	TransactionTimeout       time.Duration `prop:"transactionTimeOut,live,unit=ms,min=1"` // before the first check
 	TransactionCheckInterval time.Duration `prop:"transactionCheckInterval,live,unit=ms,min=1"`
 	TransactionCheckMax      int           `prop:"transactionCheckMax,live,min=1"`
+	CountUnaskedChecks       bool          `prop:"transactionCountUnaskedEnable,live"`
 	RejectTransactions       bool          `prop:"rejectTransactionMessage,live"`
 	TransactionThreads       int           `prop:"endTransactionThreadPoolNums,live,min=1,max=65536"`
 	TransactionQueue         int           `prop:"endTransactionPoolQueueCapacity,live,min=1"`

@@ -23,4 +23,5 @@ func (c *Config) reviewImplied(r *config.Review) {
 		forcing = []string{"cleanFileForciblyEnable", "diskSpaceCleanForciblyRatio"}
 	}
 	imply("cleanUnconsumedEnable", &c.CleanUnconsumed, "a full disk deletes unconsumed messages", forcing...)
+	imply("transactionCountUnaskedEnable", &c.CountUnaskedChecks, "checks count while no producer is online", "transactionCheckMax")
 }

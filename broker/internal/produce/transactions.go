@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -87,13 +88,18 @@ func (svc *Service) endTransaction(c *remoting.Conn, req *protocol.Command) *pro
 		return reject.New(protocol.ResponseSystemError, err.Error()).Answer(req)
 	}
 	outcome := message.SysFlag(h.CommitOrRollback)
-	if outcome != message.FlagCommit && outcome != message.FlagRollback {
+	notAsked := req.GetString(protocol.ExtNotAsked) != ""
+	if outcome != message.FlagCommit && outcome != message.FlagRollback && !notAsked {
 		svc.Log.Debug("the outcome of a transaction is not known yet",
 			"group", h.ProducerGroup, "msgId", h.MsgID, "remark", req.Remark)
 		return nil
 	}
 	if no := svc.meta.Allows(c, req, h.CommitLogOffset, auth.Pub); no != nil {
 		return reject.Of(no).Answer(req)
+	}
+	if notAsked {
+		svc.Transact.NotAsked(h.TranStateTableOffset)
+		return protocol.NewResponse(req, protocol.ResponseSuccess, "")
 	}
 
 	// An outcome is one-way, so a producer cannot repeat it. During a hand-over it waits for the next leader.
@@ -267,6 +273,10 @@ func (svc *Service) newTransactions() *transaction.Service {
 	return transaction.New(transaction.Options{
 		Store:  svc.Sound(),
 		Broker: TransactionHost{svc},
+		Online: func(half *message.Record) bool {
+			return slices.ContainsFunc(svc.clients.Producers.Members(string(half.Properties.Get(transaction.PropGroup))),
+				svc.mayBeAsked(half.Properties.Get(message.PropRealTopic)))
+		},
 		Clock:  svc.StoreClock.Now,
 		Logger: svc.Log,
 	})
@@ -279,6 +289,9 @@ func (h TransactionHost) Settings() transaction.Settings {
 		Timeout:  c.TransactionTimeout,
 		Interval: c.TransactionCheckInterval,
 		CheckMax: c.TransactionCheckMax,
+
+		UnaskedMax:   c.FileReservedTime,
+		CountUnasked: c.CountUnaskedChecks,
 	}
 }
 
@@ -347,6 +360,12 @@ func (h TransactionHost) Stored(err error) bool {
 	return reject.InLog(err)
 }
 
+// mayBeAsked returns a test for producers. Any user may join a group as a producer, and a check contains the message. So only
+// members that may send to its topic get one.
+func (svc *Service) mayBeAsked(topic []byte) func(*clients.ClientChannel) bool {
+	return func(ch *clients.ClientChannel) bool { return svc.clients.Grants(ch, topic, auth.Pub) }
+}
+
 // askTries is the number of producers of a group that one check tries.
 const askTries = 3
 
@@ -369,14 +388,9 @@ func (h TransactionHost) Ask(c *transaction.Check) error {
 	if err := message.ParseRecord(c.Record, &m); err != nil {
 		return err
 	}
-	// Any user may join the group as a producer, and the request contains the message. So only members that may send to
-	// its topic get the request.
-	may := func(ch *clients.ClientChannel) bool {
-		return h.clients.Grants(ch, m.Topic, auth.Pub)
-	}
 	err := errors.New("no producer of the producer group is online")
 	for range askTries {
-		ch := h.clients.Producers.PickIf(c.Group, may)
+		ch := h.clients.Producers.PickIf(c.Group, h.mayBeAsked(m.Topic))
 		if ch == nil {
 			return err
 		}

@@ -78,7 +78,12 @@ var transactionKeys = group{"Transactions", []text{
 		key:  "transactionCheckMax",
 		unit: "checks",
 		meaning: "Number of checks after which an open transaction is moved to `TRANS_CHECK_MAX_TIME_TOPIC`. " +
-			"Checks count even while no producer is online.",
+			"See `transactionCountUnaskedEnable`.",
+	},
+	{
+		key: "transactionCountUnaskedEnable",
+		meaning: "Count checks that no producer has got. Otherwise such a transaction waits for `fileReservedTime`. " +
+			"If not set, it is `true` where `transactionCheckMax` is written.",
 	},
 	{
 		key:     "rejectTransactionMessage",

@@ -231,7 +231,7 @@ func TestCloneAndCorrection(t *testing.T) {
 	require.Equal(t, []string{"T"}, p.b.Offsets.TopicsOf("one"))
 	p.ask(request(protocol.RequestCloneGroupOffset, "srcGroup", "src", "destGroup", "all", "topic", "", "offline", "false"), nil)
 	require.Equal(t, []string{"T", "U"}, p.b.Offsets.TopicsOf("all"))
-	require.Equal(t, map[int32]int64{0: 4, 1: 6}, p.b.Offsets.Offsets("all", "T"))
+	require.Equal(t, map[int32]int64{0: 4, 1: 6, 2: 0, 3: 0}, p.b.Offsets.Offsets("all", "T"), "src reads the other queues from 0")
 	p.beat("c", "src", "U")
 	p.ask(request(protocol.RequestCloneGroupOffset, "srcGroup", "src", "destGroup", "two", "topic", "T", "offline", "false"), nil)
 	require.Nil(t, p.b.Offsets.TopicsOf("two"), "online and without the topic")
@@ -244,9 +244,9 @@ func TestCloneAndCorrection(t *testing.T) {
 		p.ask(request(protocol.RequestQueryCorrectionOffset, "filterGroups", filter, "compareGroup", "behind", "topic", "T"), &b)
 		return b.CorrectionOffsets
 	}
-	require.Equal(t, map[int32]int64{0: 1, 1: 6}, correct(""))
+	require.Equal(t, map[int32]int64{0: 1, 1: 6, 2: 0, 3: 0}, correct(""))
 	set("behind", "T", 1, 2)
-	require.Equal(t, map[int32]int64{0: 1, 1: 2}, correct(""))
+	require.Equal(t, map[int32]int64{0: 1, 1: 2, 2: 0, 3: 0}, correct(""))
 	set("behind", "T", 0, 0)
 	require.Equal(t, map[int32]int64{0: 4, 1: 6}, correct("low, behind"))
 	require.Nil(t, p.b.Offsets.TopicsOf("low"))

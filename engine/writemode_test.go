@@ -19,8 +19,9 @@ func TestWritersEndWithTheirSegment(t *testing.T) {
 	for write := range WriteMode(len(WriteModeNames())) {
 		heap := vfstest.NewHeap()
 		o := small(heap, "/s")
-		o.Write, o.DispatchDisabled = write, true
+		o.Write, o.DispatchDisabled, o.Retention.Disabled = write, true, true
 		s := open(t, o)
+		s.log.Alloc.FitSpares(0) // their number depends on timing
 		fill(t, s, 1, 300)
 		require.NoError(t, s.Flush(t.Context()))
 		require.NoError(t, s.WaitPrepared(t.Context()))

@@ -212,6 +212,7 @@ const (
 	RequestGetPendingMessages  RequestCode = 930011 // GET_PENDING_MESSAGES
 	RequestGetLagCauses        RequestCode = 930071 // GET_LAG_CAUSES
 	RequestGetTransactionState RequestCode = 930072 // GET_TRANSACTION_STATE
+	RequestGetGroupAge         RequestCode = 930073 // GET_GROUP_AGE
 
 	RequestPollWitness RequestCode = 930110 // POLL_WITNESS
 	RequestClaimTicket RequestCode = 930111 // CLAIM_TICKET
@@ -345,6 +346,7 @@ var requestCodeNames = map[RequestCode]string{
 	RequestPollWitness:                          "POLL_WITNESS",
 	RequestClaimTicket:                          "CLAIM_TICKET",
 	RequestChangeMember:                         "CHANGE_MEMBER",
+	RequestGetGroupAge:                          "GET_GROUP_AGE",
 	RequestMergeOffsets:                         "MERGE_CONSUMER_OFFSET",
 	RequestGetNonce:                             "GET_NONCE",
 	RequestGetHistory:                           "GET_HISTORY",

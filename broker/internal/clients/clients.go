@@ -1,7 +1,7 @@
 package clients
 
 import (
-	"errors"
+	"sync"
 	"time"
 
 	"rmq/auth"
@@ -11,7 +11,6 @@ import (
 	"rmq/broker/internal/rpc"
 	"rmq/broker/internal/tables"
 	"rmq/broker/tablelog"
-	"rmq/engine"
 	"rmq/internal/run"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -37,6 +36,9 @@ type Service struct {
 	leavings  rpc.Slot[leavings]
 	Inherited int64 // the end of the log when this node began to lead
 
+	began     chan struct{} // signals starts to save
+	lookups   sync.Map      // by topic@group: a func that returns the result of a recent askOthers
+	unasked   run.Seldom    // limits the warnings of askOthers
 	restored  restoration
 	shared    sharedBounds
 	lastUsers lastUsers
@@ -45,7 +47,7 @@ type Service struct {
 
 // New makes the feature and registers its tables.
 func New(n *node.Node, mux *rpc.Mux, log *tables.Log, meta *metadata.Service) *Service {
-	svc := &Service{Node: n, mux: mux, tables: log, meta: meta}
+	svc := &Service{Node: n, mux: mux, tables: log, meta: meta, began: make(chan struct{}, 1)}
 	svc.leavings = rpc.NewSlot(mux, func(*rpc.Conn) *leavings { return &leavings{} })
 	svc.tables.Register(tables.Spec{
 		Name:  OffsetsName,
@@ -100,6 +102,7 @@ func (svc *Service) Routes(m *rpc.Mux) {
 	m.Register(protocol.RequestGetConsumerListByGroup, rpc.FamilyConsumer, mayList, m.ByLeader(rpc.Handle(svc.consumerList)))
 
 	admin := m.Family(rpc.FamilyAdmin)
+	admin(protocol.RequestGetGroupAge, auth.Node, rpc.Handle(svc.groupAge))
 	admin(protocol.RequestLockBatchMQ, auth.LockQueues, rpc.Handle(svc.lockBatch))
 	admin(protocol.RequestUnlockBatchMQ, auth.LockQueues, rpc.Handle(svc.unlockBatch))
 }
@@ -144,6 +147,7 @@ func (svc *Service) Run(g *run.Group) {
 // Serve implements [feature.Feature].
 func (svc *Service) Serve(g *run.Group) {
 	g.Go("return offsets", svc.returnOffsets)
+	g.Go("save starts", svc.saveStarts)
 	if svc.InPair() {
 		node.GoEvery(g, "share bounds", tables.TablePeriod, svc.shareBounds)
 	}
@@ -248,41 +252,6 @@ func (svc *Service) lostAtStart() bool {
 	crashed := !r.New && !r.Clean
 	rebooted := r.Rebooted || svc.Env.Rebooted
 	return crashed && rebooted || r.Dropped != nil
-}
-
-// NoteBegin records the first pull of a group that has committed nothing. Only members count, not a tool that inspects
-// a queue.
-func (svc *Service) NoteBegin(group, topic []byte, queueID int32, offset int64) {
-	g := svc.Consumers.FindBytes(group)
-	if g == nil || g.Broadcast() {
-		return
-	}
-	if len(g.Subscriptions()) == 0 || g.SubscriptionBytes(topic) != nil {
-		svc.Offsets.noteFirstPull(group, topic, queueID, offset)
-	}
-}
-
-// BeginsAtZero reports whether a new group reads a queue from its first message, whatever its members are set to. That
-// is so if the queue has had no message yet, or if its very first one still exists and is not [node.Node.FarBack].
-// Messages of a deleted topic of the same name do not count, so the first offset need not be 0.
-func (svc *Service) BeginsAtZero(topic string, queueID int32) bool {
-	low, high, ok := svc.Store.QueueRange(topic, queueID)
-	t := svc.meta.Topics.Get(topic)
-	begins := svc.meta.Deletions.FirstOffset(topic, queueID)
-	readable := t != nil && queueID >= 0 && queueID < t.ReadQueueNums
-	unused := high <= begins
-	if unused && svc.Leads() && readable {
-		// Without an offset the client would request the end of the queue, and skip a message that arrives before that.
-		return true
-	}
-	if !ok || low > begins || low == high || svc.Cold(topic, queueID, low) {
-		return false
-	}
-	first, err := svc.Store.Entries(topic, queueID, low, 1)
-	if err != nil || len(first) == 0 {
-		return errors.Is(err, engine.ErrRepairing) // when in doubt the group gets too much
-	}
-	return !svc.FarBack(first[0].Offset)
 }
 
 // Progress is the progress of a group in a queue, in the form of tools, the console and metrics.

@@ -56,6 +56,10 @@ type GroupOffsets struct {
 	Group  string
 	queues atomic.Pointer[[]*queueOffset] // by queue id; nil for a queue without a slot
 	grow   sync.Mutex                     // serializes the replacements of queues
+
+	since     atomic.Int64 // the store time at which the group began; 0: unknown
+	beginning sync.Mutex   // held while the starts are set
+	unlogged  atomic.Bool  // the log lacks since or a start
 }
 
 // queueOffset is a slot: the offsets of one group in one queue. A negative offset means none. Times are Unix
@@ -65,7 +69,7 @@ type queueOffset struct {
 	committed int64
 	pull      int64   // the offset of the group's next pull
 	resets    int64   // the offset of a pending reset
-	first     int64   // the lowest offset that the group pulled before its first commit
+	first     int64   // the start, until the first commit; see starts.go
 	logged    int64   // the committed offset as last written to the log
 	bounds    *bounds // the bounds from which bound was computed
 	bound     int64   // the highest offset that the group may commit, see offsetbounds.go
@@ -99,11 +103,13 @@ func newConsumerOffsetManager(o *metadata.ManagerOptions) *ConsumerOffsetManager
 	return m
 }
 
-// offsetsFile is consumerOffset.json. Apache skips the resets.
+// offsetsFile is consumerOffset.json. Apache skips all but the offsets.
 type offsetsFile struct {
 	DataVersion protocol.DataVersion       `json:"dataVersion"`
 	OffsetTable map[string]map[int32]int64 `json:"offsetTable"`
 	Resets      map[string]map[int32]int64 `json:"pendingResets"`
+	Starts      map[string]map[int32]int64 `json:"starts,omitempty"`
+	Since       map[string]int64           `json:"since,omitempty"`
 }
 
 // load reads the saved table. It locks no slots, so it must run before the manager is shared.
@@ -123,6 +129,7 @@ func (m *ConsumerOffsetManager) load() error {
 			q.resets = offset
 			m.pending.Add(1)
 		})
+		m.loadStarts(&f)
 		return nil
 	})
 }
@@ -217,16 +224,20 @@ func (g *GroupOffsets) queue(id int32) *queueOffset {
 	}
 	next := make([]*queueOffset, max(len(now), int(id)+1))
 	copy(next, now)
-	q := &queueOffset{
+	q := newQueueOffset()
+	next[id] = q
+	g.queues.Store(&next)
+	return q
+}
+
+func newQueueOffset() *queueOffset {
+	return &queueOffset{
 		committed: -1,
 		pull:      -1,
 		resets:    -1,
 		first:     -1,
 		logged:    -1,
 	}
-	next[id] = q
-	g.queues.Store(&next)
-	return q
 }
 
 // slot is like find, but creates a missing slot. It returns nil for an id that no queue can have.
@@ -588,7 +599,7 @@ func (m *ConsumerOffsetManager) delta() []byte {
 		q.logged = q.committed
 		return q.committed
 	}
-	return m.encodeOf(unlogged, false)
+	return m.encodeOf(unlogged, false, func(g *GroupOffsets) bool { return g.unlogged.Swap(false) })
 }
 
 // write is like encode, and also marks the offsets as written to the log.
@@ -597,26 +608,29 @@ func (m *ConsumerOffsetManager) write() []byte {
 		q.logged = q.committed
 		return q.committed
 	}
-	return m.encodeOf(markLogged, true)
+	return m.encodeOf(markLogged, true, func(g *GroupOffsets) bool {
+		g.unlogged.Store(false)
+		return true
+	})
 }
 
 // Encode writes the whole table, one group and topic a line.
 func (m *ConsumerOffsetManager) Encode() []byte {
 	return m.encodeOf(func(q *queueOffset) int64 {
 		return q.committed
-	}, true)
+	}, true, func(*GroupOffsets) bool { return true })
 }
 
 // encodeLogged encodes the table as the log has it. A later commit may refer to messages that a power cut would lose.
 func (m *ConsumerOffsetManager) encodeLogged() []byte {
 	return m.encodeOf(func(q *queueOffset) int64 {
 		return q.logged
-	}, true)
+	}, true, func(g *GroupOffsets) bool { return !g.unlogged.Load() })
 }
 
 // encodeOf encodes offset(q) of every slot, except where it is negative. If whole is set, the lines are sorted and the
-// pending resets are included.
-func (m *ConsumerOffsetManager) encodeOf(offset func(q *queueOffset) int64, whole bool) []byte {
+// pending resets are included. withStarts selects the groups whose starts are.
+func (m *ConsumerOffsetManager) encodeOf(offset func(q *queueOffset) int64, whole bool, withStarts func(*GroupOffsets) bool) []byte {
 	var all []*GroupOffsets
 	m.Table.Each(func(_ string, g *GroupOffsets) bool {
 		all = append(all, g)
@@ -640,6 +654,7 @@ func (m *ConsumerOffsetManager) encodeOf(offset func(q *queueOffset) int64, whol
 			return q.resets
 		})
 	}
+	addStarts(f, slices.DeleteFunc(all, func(g *GroupOffsets) bool { return !withStarts(g) }))
 	return f.End()
 }
 
@@ -666,53 +681,19 @@ func addOffsets(f *tables.TableFile, all []*GroupOffsets, of func(q *queueOffset
 	}
 }
 
-// noteFirstPull keeps the lowest offset that a group has pulled before its first commit. After a restart its members
-// may pull from a later offset, although they have consumed nothing.
-func (m *ConsumerOffsetManager) noteFirstPull(group, topic []byte, queueID int32, offset int64) {
-	q := m.slot(group, topic, queueID)
-	if q == nil {
-		return
-	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.first < 0 || offset < q.first {
-		q.first = offset
-	}
-}
-
-// FirstPull returns the offset that noteFirstPull has kept, below 0 if there is none.
-func (m *ConsumerOffsetManager) FirstPull(group, topic string, queueID int32) int64 {
-	q := m.find([]byte(group), []byte(topic), queueID)
-	if q == nil {
-		return -1
-	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.first
-}
-
-// Begun reports whether a group has pulled or committed anything in the topic.
-func (g *GroupOffsets) Begun() (yes bool) {
-	furthest := func(q *queueOffset) int64 {
-		return max(q.committed, q.first)
-	}
-	g.each(furthest, func(int, int64) {
-		yes = true
-	})
-	return yes
-}
-
 // ClampOffsets lowers the offsets that are beyond the end of their queue. Their groups would skip new messages.
 func ClampOffsets(text []byte, end func(topic string, queue int32) int64) ([]byte, error) {
 	var f offsetsFile
 	if err := protocol.DecodeBody(text, &f); err != nil {
 		return nil, err
 	}
-	for _, table := range []map[string]map[int32]int64{f.OffsetTable, f.Resets} {
+	for _, table := range []map[string]map[int32]int64{f.OffsetTable, f.Resets, f.Starts} {
 		for key, queues := range table {
 			topic, _, _ := cutOffsetKey(key)
 			for id, offset := range queues {
-				queues[id] = min(offset, end(topic, id))
+				if offset != unchosen {
+					queues[id] = min(offset, end(topic, id))
+				}
 			}
 		}
 	}

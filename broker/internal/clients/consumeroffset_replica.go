@@ -39,6 +39,8 @@ func (m *ConsumerOffsetManager) adopt(doc []byte) error {
 		if qs == nil {
 			return true
 		}
+		since := f.Since[key]
+		g.since.Store(since)
 		offsets := f.OffsetTable[key]
 		resets := f.Resets[key]
 		for id, q := range *qs {
@@ -49,6 +51,9 @@ func (m *ConsumerOffsetManager) adopt(doc []byte) error {
 			_, reset := resets[int32(id)]
 
 			q.mu.Lock()
+			if since == 0 {
+				q.first = -1
+			}
 			if !committed {
 				q.logged = -1
 			}
@@ -78,6 +83,7 @@ func (m *ConsumerOffsetManager) adopt(doc []byte) error {
 		}
 		q.resets = offset
 	})
+	m.loadStarts(&f)
 	m.Saver.Adopt(&m.mu, func() {
 		m.version = f.DataVersion
 	})
@@ -95,6 +101,7 @@ func (m *ConsumerOffsetManager) mergeChange(doc []byte) error {
 		defer q.mu.Unlock()
 		q.take(offset)
 	})
+	m.loadStarts(&f)
 	m.Saver.Adopt(&m.mu, func() {
 		m.version = f.DataVersion
 	})
@@ -124,7 +131,12 @@ func (m *ConsumerOffsetManager) stray() {
 func (m *ConsumerOffsetManager) clamp(end func(topic string, queue int32) int64) {
 	back := 0
 	m.eachQueue(func(g *GroupOffsets, id int32, q *queueOffset) {
-		if high := end(g.Topic, id); q.committed > high {
+		high := end(g.Topic, id)
+		if q.first > high && q.first != unchosen {
+			q.first = high
+			m.changedWhole()
+		}
+		if q.committed > high {
 			q.committed = high
 			back++
 		}

@@ -15,4 +15,6 @@
 //		locks on queues; those of clients that have died
 //	consumeroffset consumeroffset_replica offsetbounds pairbounds
 //		offsets; on a follower; after a loss at the end of the log; after a change of master
+//	starts consumeroffset_starts groupage
+//		where a group begins in a queue without an offset; how that is stored; when it began at other brokers
 package clients

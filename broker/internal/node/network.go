@@ -1,10 +1,12 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"net"
 
 	"rmq/remoting"
+	"rmq/remoting/protocol"
 )
 
 // ListenAt opens a port of this broker.
@@ -32,4 +34,29 @@ type dialer struct {
 // DialContext implements [remoting.Dialer].
 func (d *dialer) DialContext(ctx context.Context, _, addr string) (net.Conn, error) {
 	return d.dial(ctx, addr)
+}
+
+// AskRoute gets a route from the name servers. It is empty if they have none.
+func (n *Node) AskRoute(ctx context.Context, topic string) (route protocol.TopicRouteData, err error) {
+	yes := true
+	req := protocol.NewRequest(protocol.RequestGetRouteInfoByTopic)
+	protocol.EncodeExt(req, protocol.GetRouteInfoHeader{
+		Topic:                  topic,
+		AcceptStandardJSONOnly: &yes,
+	})
+	for _, addr := range n.Conf().NamesrvAddr {
+		resp, failure := n.Peers.Call(ctx, addr, req.Clone())
+		switch {
+		case failure != nil:
+			err = cmp.Or(err, failure)
+			continue
+		case resp.Code == int32(protocol.ResponseTopicNotExist):
+			return route, nil
+		case resp.Err() != nil:
+			return route, resp.Err()
+		}
+		err = protocol.DecodeBody(resp.Body, &route)
+		return route, err
+	}
+	return route, err
 }

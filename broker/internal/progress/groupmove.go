@@ -82,6 +82,7 @@ func (svc *Service) moveQueue(m *GroupMove, to pop.Position) {
 		q.Place(to)
 	}
 
+	svc.clients.Begin(m.Group, m.Topic) // or its other queues would count as added later
 	svc.clients.Offsets.Reset(m.Group, m.Topic, m.QueueID, to.Low())
 	if pops || !m.HandOut {
 		// A reset that stayed pending in the log would move the group once more after a crash.
@@ -129,8 +130,9 @@ func (svc *Service) cloneGroup(src, dest string, topic *protocol.TopicConfig) er
 
 	committed := svc.clients.Offsets.Offsets(src, name)
 	for id := range max(topic.ReadQueueNums, topic.WriteQueueNums) {
-		_, begun := committed[id]
-		if !begun && svc.receive.Pops.Current(src, name, id) == nil {
+		_, hasOffset := committed[id]
+		_, hasStart := svc.clients.StartOf(src, name, id)
+		if !hasOffset && !hasStart && svc.receive.Pops.Current(src, name, id) == nil {
 			continue
 		}
 		if err := move(id, svc.positionOf(src, name, id)); err != nil {

@@ -15,9 +15,8 @@ import (
 	"rmq/remoting/protocol"
 )
 
-// queryOffset answers 14. For a group without a committed offset the answer decides where the group begins. It is 0
-// while the queue is empty or its very first message is still there and recent, so that a new group reads a new topic
-// from its start. Otherwise it is QUERY_NOT_FOUND, and the client begins according to its ConsumeFromWhere.
+// queryOffset answers 14. For a group without a committed offset the answer decides where the group begins, see
+// [clients.Service.StartFor]. After QUERY_NOT_FOUND the client begins according to its ConsumeFromWhere.
 func (svc *Service) queryOffset(x *rpc.Exchange, h *protocol.QueryOffsetHeader) error {
 	offset, ok := svc.clients.Offsets.Query([]byte(h.ConsumerGroup), []byte(h.Topic), h.QueueID)
 	if ok {
@@ -31,9 +30,8 @@ func (svc *Service) queryOffset(x *rpc.Exchange, h *protocol.QueryOffsetHeader) 
 	if h.SetZeroIfNotFound != nil && !*h.SetZeroIfNotFound {
 		return reject.Errorf(protocol.ResponseQueryNotFound, "Not found, do not set to zero, maybe this group boot first")
 	}
-	if svc.clients.BeginsAtZero(h.Topic, h.QueueID) {
-		low, _, _ := svc.Store.QueueRange(h.Topic, h.QueueID)
-		return x.Ext(protocol.OffsetResponse{Offset: low})
+	if offset, ok := svc.clients.StartFor(h.ConsumerGroup, h.Topic, h.QueueID); ok {
+		return x.Ext(protocol.OffsetResponse{Offset: offset})
 	}
 	return reject.Errorf(protocol.ResponseQueryNotFound, "Not found, maybe this group consumer boot first")
 }
@@ -83,6 +81,7 @@ func (svc *Service) updateOffset(x *rpc.Exchange, h *updateOffsetHeader) error {
 		svc.clients.Locks.Used(h.ConsumerGroup, h.Topic, *h.QueueID)
 	}
 
+	svc.clients.Begin(h.ConsumerGroup, h.Topic)
 	accepted := svc.clients.Offsets.Commit([]byte(h.ConsumerGroup), []byte(h.Topic), *h.QueueID, *h.CommitOffset)
 	if !accepted {
 		x.Resp.SetRemark("Offset has been previously reset")

@@ -114,19 +114,21 @@ func (svc *Service) beginOf(group, topic string, queueID int32) int64 {
 		return high // a slave that has not had the table yet
 	}
 
-	// Prefer what is certain: a beginning at the first message, then the first pull. The members' setting comes last.
-	pulled := svc.clients.Offsets.FirstPull(group, topic, queueID)
+	// Prefer what is certain. The members' setting comes last.
+	start, fixed := svc.clients.StartOf(group, topic, queueID)
 	var from string
 	if members != nil {
 		from = members.Traits().ConsumeFromWhere
 	}
 	switch {
-	case members != nil && members.Subscription(topic) == nil && pulled < 0:
+	case members != nil && members.Subscription(topic) == nil && !fixed:
 		return high // the members have chosen other queues
-	case from == protocol.ConsumeFromFirstOffset || svc.clients.BeginsAtZero(topic, queueID):
+	case from == protocol.ConsumeFromFirstOffset:
 		return low
-	case pulled >= 0:
-		return pulled
+	case fixed:
+		return start
+	case svc.clients.BeginsAtZero(topic, queueID):
+		return low
 	case members == nil:
 		return low // it is not known where they would begin: count all there is
 	case from == protocol.ConsumeFromTimestamp:

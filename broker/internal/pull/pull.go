@@ -155,6 +155,7 @@ func (svc *Service) ServePull(cs *pullConn, req *protocol.Command) {
 
 	svc.clients.Locks.Used(op.Group.GroupName, op.Topic.TopicName, op.queueID)
 	if h.SysFlag&protocol.PullCommitOffset != 0 {
+		svc.clients.Begin(op.Group.GroupName, op.Topic.TopicName)
 		svc.clients.Offsets.Commit(h.ConsumerGroup, h.Topic, h.QueueID, h.CommitOffset)
 	}
 	// Only the leader hands out resets. One that a follower handed out would stay pending at the leader.
@@ -722,7 +723,7 @@ func (op *PullOp) note(code protocol.ResponseCode, next int64) {
 		}
 	}
 	if !svc.clients.Offsets.NotePull(group, topic, op.queueID, next) {
-		svc.clients.NoteBegin(group, topic, op.queueID, op.offset)
+		svc.clients.NotePull(op.Group.GroupName, op.Topic.TopicName, op.queueID, op.offset)
 	}
 	if code == protocol.ResponseSuccess {
 		stats := svc.Stats.Group(group, topic)

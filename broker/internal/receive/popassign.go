@@ -1,7 +1,6 @@
 package receive
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -239,7 +238,9 @@ func sharePopped(
 
 // queuesOf lists the readable queues of a topic on all brokers, sorted.
 func (svc *Service) queuesOf(topic string) (all []protocol.MessageQueue, err error) {
-	route, err := svc.askRoute(topic)
+	ctx, cancel := context.WithTimeout(svc.Tasks.Context(), assignWait)
+	defer cancel()
+	route, err := svc.AskRoute(ctx, topic)
 	if err != nil {
 		return nil, err
 	}
@@ -266,32 +267,4 @@ func (svc *Service) queuesOf(topic string) (all []protocol.MessageQueue, err err
 	}
 	slices.SortFunc(all, protocol.MessageQueue.Compare)
 	return all, nil
-}
-
-// askRoute gets a route from the name servers. It is empty if they have none.
-func (svc *Service) askRoute(topic string) (route protocol.TopicRouteData, err error) {
-	ctx, cancel := context.WithTimeout(svc.Tasks.Context(), assignWait)
-	defer cancel()
-
-	yes := true
-	req := protocol.NewRequest(protocol.RequestGetRouteInfoByTopic)
-	protocol.EncodeExt(req, protocol.GetRouteInfoHeader{
-		Topic:                  topic,
-		AcceptStandardJSONOnly: &yes,
-	})
-	for _, addr := range svc.Conf().NamesrvAddr {
-		resp, failure := svc.Peers.Call(ctx, addr, req.Clone())
-		switch {
-		case failure != nil:
-			err = cmp.Or(err, failure)
-			continue
-		case resp.Code == int32(protocol.ResponseTopicNotExist):
-			return route, nil
-		case resp.Err() != nil:
-			return route, resp.Err()
-		}
-		err = protocol.DecodeBody(resp.Body, &route)
-		return route, err
-	}
-	return route, err
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"rmq/broker/internal/clients"
 	"rmq/broker/internal/longpoll"
 	"rmq/broker/internal/pull"
 	"rmq/broker/internal/reject"
@@ -248,6 +249,9 @@ func (p *popCall) Run() {
 		return
 	}
 
+	if p.wants == toTake {
+		p.beginGroup()
+	}
 	p.listQueues()
 	if p.wants == toAwait {
 		if p.more() {
@@ -314,6 +318,17 @@ func (p *popCall) Run() {
 		background.Foreground(time.Now())
 	}
 	p.answer()
+}
+
+// beginGroup fixes the start of a new group in all queues, and saves it before any delivery.
+func (p *popCall) beginGroup() {
+	choice := clients.AtEnd
+	if p.h.InitMode == 0 {
+		choice = clients.AtFirst
+	}
+	if c := p.s.svc.clients; c.BeginPops(p.h.ConsumerGroup, p.h.Topic, choice) {
+		_ = c.Offsets.Saver.Save() // the save of the deliveries meets the same fault
+	}
 }
 
 // endEmpty ends a run without messages. After a failed read the call does not wait: its timeout would say that there are none.

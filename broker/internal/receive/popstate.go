@@ -91,8 +91,8 @@ type nothing struct{}
 func (nothing) Lock()   {}
 func (nothing) Unlock() {}
 
-// queue returns the state of a group in a queue, and whether it is new. A new group begins at its committed offset if
-// it has one, else where its first member chooses.
+// queue returns the state of a group in a queue, and whether it is new. It begins at the group's committed offset or its start,
+// and without either where this member chooses.
 func (s *PopState) queue(
 	group, topic string,
 	id int32,
@@ -108,8 +108,11 @@ func (s *PopState) queue(
 	}
 
 	next, known := s.svc.clients.Offsets.Query([]byte(group), []byte(topic), id)
-	low, high, _ := s.svc.QueueRange(topic, id)
 	if !known {
+		next, known = s.svc.clients.StartOf(group, topic, id)
+	}
+	if !known {
+		low, high, _ := s.svc.QueueRange(topic, id)
 		next = high
 		if fromFirst || s.svc.clients.BeginsAtZero(topic, id) {
 			next = low

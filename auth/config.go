@@ -154,7 +154,7 @@ func (c *AccessConfig) Protection(tlsMode string, t *Table) string {
 	}
 	text := modes[tlsMode]
 	if !c.Authentication {
-		return text + "anyone who reaches these ports may send and read"
+		return text + "no users: anyone who is served may send and read"
 	}
 	text += fmt.Sprintf("users required, %d super user", t.supers())
 	if t.supers() != 1 {

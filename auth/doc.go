@@ -15,6 +15,7 @@
 //	audit.go      the log of changes
 //	permit.go     a copy of one user's rights, for the console
 //	local.go      who may change something while there are no users
+//	audience.go   the networks that are served while there are none
 //	config.go     the keys of the configuration
 //	requests.go   the requests about users and policies
 //	explain.go    whether a user may do something, and why

@@ -20,6 +20,11 @@ type NodeConfig struct {
 	FormerNode string `prop:"formerNodeCredentials,secret"`
 	// AnonymousAdminFrom are the hosts, beside this one, that may change something without a user.
 	AnonymousAdminFrom []string `prop:"anonymousAdminFrom,live"`
+	// AnonymousClientsFrom are the networks, beside private ones, that are served without a user or the node secret.
+	AnonymousClientsFrom []string `prop:"anonymousClientsFrom,live"`
+
+	// Advertises is a host name that offers the server to every network while it resolves to a public address.
+	Advertises string
 }
 
 // ReviewNodes checks the rules that the tags cannot express.
@@ -124,22 +129,22 @@ func (c *NodeConfig) Listening(address string, users bool, clients, nodes []int)
 	case users:
 		text += " for users only"
 	case len(c.AnonymousAdminFrom) > 0:
-		text += " for everybody, changes from this host and " + strings.Join(c.AnonymousAdminFrom, ", ")
+		text += " for " + c.audience() + ", changes from this host and " + strings.Join(c.AnonymousAdminFrom, ", ")
 	default:
-		text += " for everybody, changes from this host only"
+		text += " for " + c.audience() + ", changes from this host only"
 	}
 
 	// Without credentials, a broker that requires users trusts no other broker: see AccessConfig.Keys.
 	switch {
 	case len(nodes) == 0 && c.NodeCredentials == "":
-		text += "; any host may register a broker (innerClientAuthenticationCredentials is not set)"
+		text += "; any of them may register a broker (innerClientAuthenticationCredentials is not set)"
 	case len(nodes) == 0:
 		text += "; only brokers with the same credentials register"
 	case c.NodeCredentials == "" && users:
 		text += fmt.Sprintf("; %s for no other broker (innerClientAuthenticationCredentials is not set)",
 			list(nodes))
 	case c.NodeCredentials == "":
-		text += fmt.Sprintf("; %s for every host that calls itself a broker, until there are users "+
+		text += fmt.Sprintf("; %s for any of them that calls itself a broker, until there are users "+
 			"(innerClientAuthenticationCredentials is not set)", list(nodes))
 	default:
 		text += fmt.Sprintf("; %s for brokers with the same credentials", list(nodes))

@@ -186,6 +186,7 @@ var accessKeys = []string{
 	"authenticationWhitelist",
 	"authorizationWhitelist",
 	"anonymousAdminFrom",
+	"anonymousClientsFrom",
 	"externalAddress",
 	"directClientsFrom",
 	"namesrvAddr", // a name server directs gRPC sends, and requests with the signature of a node

@@ -248,12 +248,12 @@ func TestCloneAndCorrection(t *testing.T) {
 	set("behind", "T", 1, 2)
 	require.Equal(t, map[int32]int64{0: 1, 1: 2, 2: 0, 3: 0}, correct(""))
 	set("behind", "T", 0, 0)
-	require.Equal(t, map[int32]int64{0: 4, 1: 6}, correct("low, behind"))
+	require.Equal(t, map[int32]int64{0: 4, 1: 6, 2: 0, 3: 0}, correct("low, behind"))
 	require.Nil(t, p.b.Offsets.TopicsOf("low"))
 
 	var all protocol.ConsumerOffsetWrapper
 	p.ask(request(protocol.RequestGetAllConsumerOffset), &all)
-	require.Equal(t, map[int32]int64{0: 9}, all.OffsetTable["U@all"])
+	require.Equal(t, map[int32]int64{0: 9, 1: 0, 2: 0, 3: 0}, all.OffsetTable["U@all"])
 	require.NotNil(t, all.DataVersion)
 	require.Contains(t, string(p.ask(request(protocol.RequestGetAllDelayOffset), nil).Body), "offsetTable")
 }

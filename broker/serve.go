@@ -33,7 +33,12 @@ func (b *Broker) Serve(c *remoting.Conn, req *protocol.Command) {
 		return
 	}
 
-	cs.User.From = cs.Source(b.node.Conf())
+	conf := b.node.Conf()
+	if no := b.deniesAddress(cs, conf, req); no != nil {
+		b.deny(cs, req, no)
+		return
+	}
+	cs.User.From = cs.Source(conf)
 	no := b.Users.Guard.Check(&cs.User, &r.Right, req, r.Hot != nil)
 	if no != nil && cs.User.Rules() != b.meta.OwnGuard().Rules() {
 		var why error

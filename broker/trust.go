@@ -1,7 +1,13 @@
 package broker
 
 import (
+	"cmp"
+	"net/netip"
+
+	"rmq/auth"
 	"rmq/broker/internal/node"
+	"rmq/broker/internal/rpc"
+	"rmq/remoting/protocol"
 )
 
 // trustedNodes returns the client addresses of the other nodes whose hosts count as part of the cluster:
@@ -16,4 +22,30 @@ func (b *Broker) trustedNodes() []string {
 		st.Peers = nil
 	}
 	return node.ClientAddrs(&st)
+}
+
+// Admit returns an error if a client at this address is not served: no users are required, and it is not in a private network, nor
+// named in the configuration. A front end calls it for each of its clients.
+func (b *Broker) Admit(from netip.Addr) error {
+	if from.IsLoopback() || b.node.Conf().Authentication {
+		return nil
+	}
+	return b.node.AdmitHost(from)
+}
+
+// deniesAddress checks the address of a connection, and of the client that it forwards for.
+func (b *Broker) deniesAddress(cs *rpc.Conn, c *Config, req *protocol.Command) *auth.Refusal {
+	claimed := cs.ClaimedAddr()
+	judged := rpc.Judged{Conf: c, Peer: cs.Peer.Addr(), Claimed: claimed}
+	if cs.Admitted == judged {
+		return nil
+	}
+	err := cmp.Or(b.Admit(judged.Peer), b.Admit(claimed))
+	if err == nil {
+		cs.Admitted = judged
+	}
+	if err == nil || c.FromNode(req) {
+		return nil
+	}
+	return &auth.Refusal{Remark: err.Error(), Why: err.Error()}
 }

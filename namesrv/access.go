@@ -18,6 +18,9 @@ func (n *NameServer) denies(c *remoting.Conn, right *auth.Right, req *protocol.C
 		return n.deniesExternal(c, right, req)
 	}
 	cfg := n.settings.Load().Get()
+	if no := n.deniesAddress(c, cfg, right, req); no != nil {
+		return no
+	}
 	switch {
 	case right.ForNodes():
 		return cfg.CheckNode(req, n.nonce(c))

@@ -129,6 +129,7 @@ func keys() *config.Keys[Config] {
 			c.Review(r)
 			c.ReviewTLSClient(r)
 			c.ReviewAuth(r)
+			c.ReviewAudience(r, c.BindAddress != "")
 
 			if c.Authentication && c.NodeCredentials == "" {
 				r.Refuse("innerClientAuthenticationCredentials",

@@ -20,6 +20,7 @@
 //	ways                  the addresses that producers use when a leader dies
 //	writeperm             wipeWritePerm and addWritePerm, which brokers apply
 //	witness               the requests of a master and its slave with automatic failover
+//	audience              the addresses that are served without users
 //	external              the port for clients on another network
 //	health departed       its own conditions; the brokers that have left
 //	contenders            the brokers whose name is taken

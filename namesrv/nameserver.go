@@ -18,6 +18,7 @@ import (
 	"rmq/internal/certs"
 	"rmq/internal/health"
 	"rmq/internal/host"
+	"rmq/internal/reach"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
 	"rmq/internal/witness"
@@ -38,6 +39,11 @@ type Options struct {
 	// Missing is called when a client asks for a topic without a route, which is then looked up again. It may be nil. It
 	// delays the other requests of that client.
 	Missing func(topic string)
+	// Audience returns further addresses that are served without a user or the node secret. It may be nil.
+	Audience func() *reach.Policy
+	// Guarded reports whether brokers require users. Other hosts then register only with the node secret, or from
+	// anonymousAdminFrom. It may be nil.
+	Guarded func() bool
 	FS      vfs.FS       // nil: the real one
 	Logger  *slog.Logger // nil: none
 	// Listen opens the ports; nil: TCP. For tests.
@@ -55,6 +61,8 @@ type NameServer struct {
 	configFile string
 	changed    func(*Config)
 	missing    func(topic string)
+	audience   func() *reach.Policy
+	guarded    func() bool
 
 	settings    atomic.Pointer[Settings]
 	configuring sync.Mutex // one change of settings at a time
@@ -151,6 +159,8 @@ func build(ctx context.Context, o Options) (*NameServer, error) {
 		configFile: o.ConfigFile,
 		changed:    o.Changed,
 		missing:    o.Missing,
+		audience:   o.Audience,
+		guarded:    o.Guarded,
 		routes:     NewRouteInfoManager(o.Logger, time.Now),
 		kv:         kv,
 		witness:    witness.New(),

@@ -187,6 +187,7 @@ func (n *NameServer) registerBroker(
 		Exhaustive:   cfg.DeleteTopics && (h.Partial == nil || !*h.Partial),
 		Forwards:     h.WriteForwarding != nil && *h.WriteForwarding,
 		Member:       h.WriteForwarding != nil,
+		audience:     audienceOf(req, h),
 		anyID:        req.GetString(witness.ExtAnyID) == "true",
 	}
 	if h.HeartbeatTimeoutMillis != nil {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"rmq/internal/health"
+	"rmq/internal/reach"
 	"rmq/remoting/protocol"
 )
 
@@ -95,6 +96,7 @@ type liveBroker struct {
 
 	storesPerm bool // see Registration
 	retired    bool
+	audience   *reach.Policy
 }
 
 // Registration describes a broker as it registers (REGISTER_BROKER).
@@ -116,8 +118,9 @@ type Registration struct {
 
 	// storesPerm is set if the broker stores its write permission. Its topics then always replace those in the routes.
 	storesPerm bool
-	retired    bool // it is, or is of a release that does not say
-	anyID      bool // ID is only a proposal, see freeID
+	retired    bool          // it is, or is of a release that does not say
+	anyID      bool          // ID is only a proposal, see freeID
+	audience   *reach.Policy // the addresses that it serves
 }
 
 // Master is the answer to a slave that registers. It is empty if there is no master.
@@ -217,6 +220,7 @@ func (m *RouteInfoManager) Register(r *Registration) (Master, error) {
 
 		storesPerm: r.storesPerm,
 		retired:    r.retired,
+		audience:   r.audience,
 	}
 	m.moveUp(b)
 	if r.ID == protocol.MasterID {

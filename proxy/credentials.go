@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"rmq/auth"
+	"rmq/broker"
 	"rmq/proxy/v2"
 	"rmq/remoting/protocol"
 )
@@ -52,6 +53,12 @@ func (s *Server) caller(ctx context.Context) (caller, *v2.Status) {
 		}
 	}
 
+	if why := s.connectionOf(ctx).admit(s.broker, c.host); why != nil {
+		if s.told.Due(why.Error()) {
+			s.log.Warn("access denied", "peer", c.from, "client", c.id, "why", why)
+		}
+		return caller{}, statusf(v2.Code_FORBIDDEN, "%v", why)
+	}
 	if why := s.broker.Users.Suspended(); why != nil {
 		return caller{}, statusf(codeAway, "%v", why)
 	}
@@ -76,6 +83,19 @@ func (s *Server) caller(ctx context.Context) (caller, *v2.Status) {
 		return caller{}, statusf(v2.Code_BAD_REQUEST, "the client id has %d bytes, the limit is %d", len(c.id), maxIDBytes)
 	}
 	return c, nil
+}
+
+// admit is [broker.Broker.Admit], once for each configuration.
+func (c *connection) admit(b *broker.Broker, from netip.Addr) error {
+	conf := b.Config()
+	if c.admitted.Load() == conf {
+		return nil
+	}
+	err := b.Admit(from)
+	if err == nil {
+		c.admitted.Store(conf)
+	}
+	return err
 }
 
 // login finds the user who has signed the date of a call, or returns the reason for a refusal. The broker checks the

@@ -3,10 +3,12 @@ package proxy
 import (
 	"context"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/peer"
 
+	"rmq/broker"
 	"rmq/internal/host"
 	"rmq/internal/memory"
 )
@@ -73,6 +75,8 @@ func newLimits(b *memory.Budget, total int64) limits {
 
 // connection is a TCP connection of the port, with its shares of the limits.
 type connection struct {
+	admitted atomic.Pointer[broker.Config] // the last configuration that has admitted its address
+
 	tcp    *net.TCPConn
 	socket memory.Socket
 

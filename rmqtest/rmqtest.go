@@ -58,7 +58,7 @@ func start(tb testing.TB, settings []string) (*Server, error) {
 	log := slog.New(slog.NewTextHandler(tb.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
 
 	var topics scratch.Topics
-	ns, err := companion.Start(ctx, c, noEnv, namesrv.Options{Missing: topics.Create, FS: scratch.FS, Logger: log})
+	ns, err := companion.Start(ctx, loaded.Get, noEnv, namesrv.Options{Missing: topics.Create, FS: scratch.FS, Logger: log})
 	if err != nil {
 		return nil, err
 	}

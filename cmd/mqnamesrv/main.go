@@ -183,6 +183,7 @@ func run(
 		Boot:     "The Name Server boot success. serializeType=JSON, address " + addr,
 		Ports:    listening + "\n" + c.Protection(c.TLSMode, n.Users()),
 		Metrics:  promhttp.HandlerFor(registry, promhttp.HandlerOpts{}),
+		Admit:    n.Admit,
 		Ready:    n.Ready,
 		Notes:    n.Notes,
 		Shutdown: n.Shutdown,

@@ -18,7 +18,7 @@ import (
 var floors = map[string]int{
 	"rmq/internal/clockstep": -1, "rmq/internal/steady": -1, "rmq/internal/steady/steadytest": -2,
 	"rmq/internal/host": -2, "rmq/internal/freeport": -1, "rmq/internal/scratch": 6, "rmq/internal/companion": 6, "rmq/rmqtest": 7,
-	"rmq/internal/witness": -1, "rmq/internal/binenc": -1, "rmq/internal/buffers": -1, "rmq/internal/ieee": -1, "rmq/internal/vfs": -1, "rmq/internal/run": -1, "rmq/internal/watermark": -1, "rmq/internal/config": -1, "rmq/internal/diskstats": -1, "rmq/internal/version": -1, "rmq/internal/sharedkey": -1,
+	"rmq/internal/reach": -1, "rmq/internal/witness": -1, "rmq/internal/binenc": -1, "rmq/internal/buffers": -1, "rmq/internal/ieee": -1, "rmq/internal/vfs": -1, "rmq/internal/run": -1, "rmq/internal/watermark": -1, "rmq/internal/config": -1, "rmq/internal/diskstats": -1, "rmq/internal/version": -1, "rmq/internal/sharedkey": -1,
 	"rmq/internal/sendtime": -1, "rmq/internal/sendtime/storeevents": 3,
 	"rmq/internal/evidence": -1, "rmq/internal/background": -1, "rmq/internal/gather": 0, "rmq/internal/attribute": -1, "rmq/internal/quota": 0, "rmq/internal/attribute/unused": 3,
 	"rmq/internal/health": -1, "rmq/internal/columns": -1, "rmq/internal/verdict": -1, "rmq/internal/texttable": -1, "rmq/internal/page": 0, "rmq/internal/borrow": 0, "rmq/internal/memory": 0,

@@ -13,13 +13,15 @@ import (
 
 	"rmq/broker"
 	"rmq/internal/config"
+	"rmq/internal/reach"
 	"rmq/internal/run"
 	"rmq/namesrv"
 )
 
 // Start runs a name server on the port of the broker's first name server address. It completes o.
-// getenv gives the environment; nil is that of the process.
-func Start(ctx context.Context, c *broker.Config, getenv func(string) string, o namesrv.Options) (*namesrv.NameServer, error) {
+// current returns the broker's configuration in force. getenv gives the environment; nil is that of the process.
+func Start(ctx context.Context, current func() *broker.Config, getenv func(string) string, o namesrv.Options) (*namesrv.NameServer, error) {
+	c := current()
 	host, port, err := net.SplitHostPort(c.NamesrvAddr[0])
 	if err != nil {
 		return nil, err
@@ -57,6 +59,7 @@ func Start(ctx context.Context, c *broker.Config, getenv func(string) string, o 
 		"innerClientAuthenticationCredentials": c.NodeCredentials,
 		"formerNodeCredentials":                c.FormerNode,
 		"anonymousAdminFrom":                   strings.Join(c.AnonymousAdminFrom, ";"),
+		reach.Key:                              reach.Local, // beside the broker's audience
 	}
 	for key, value := range shared {
 		flags = append(flags, config.Setting{
@@ -71,6 +74,8 @@ func Start(ctx context.Context, c *broker.Config, getenv func(string) string, o 
 	}
 
 	o.Settings = settings
+	o.Audience = func() *reach.Policy { return current().Audience() }
+	o.Guarded = func() bool { return current().Authentication && c.NodeCredentials == "" }
 	o.ConfigFile = settings.Get().ConfigStorePath
 	n, err := namesrv.Start(ctx, o)
 	if l, ok := errors.AsType[*run.ListenError](err); ok {

@@ -29,6 +29,8 @@ type HTTPOptions struct {
 	Console http.Handler // everything that has no path of its own; nil: 404
 	// Guard wraps the profiles, to demand a login; nil: they need none.
 	Guard func(http.Handler) http.Handler
+	// Admit returns an error for an address that gets no page; nil: all do.
+	Admit func(from netip.Addr) error
 	// Alive and Ready return the reasons why the process is not alive or not ready, if any. They must not block.
 	Alive, Ready func() []string
 	// Notes are lines that /readyz shows beside its answer; nil: none. They must not block.
@@ -74,7 +76,7 @@ func ListenHTTP(ctx context.Context, o HTTPOptions) (*HTTPServer, error) {
 	if o.TLS != nil {
 		l = eitherListener{l, o.TLS}
 	}
-	return serveHTTP(ctx, l, withTLSState(o.handler()), o.Logger), nil
+	return serveHTTP(ctx, l, Admitting(o.Admit, withTLSState(o.handler())), o.Logger), nil
 }
 
 // ListenMetrics starts a server on addr that has nothing but metrics, at /metrics and at /.
@@ -87,6 +89,21 @@ func ListenMetrics(ctx context.Context, addr string, metrics http.Handler, log *
 	mux.Handle("GET /metrics", metrics)
 	mux.Handle("GET /{$}", metrics)
 	return serveHTTP(ctx, l, mux, log), nil
+}
+
+// Admitting restricts h to the addresses for which admit, which may be nil, returns no error.
+func Admitting(admit func(from netip.Addr) error, h http.Handler) http.Handler {
+	if admit == nil {
+		return h
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		from, _ := netip.ParseAddrPort(r.RemoteAddr) // the port is TCP
+		if err := admit(from.Addr()); err != nil {
+			http.Error(w, err.Error(), http.StatusForbidden)
+			return
+		}
+		h.ServeHTTP(w, r)
+	})
 }
 
 // serveHTTP starts a server on l, which it closes.

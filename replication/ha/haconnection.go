@@ -9,7 +9,9 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/background"
+	"rmq/internal/reach"
 	"rmq/internal/run"
+	"rmq/internal/sharedkey"
 	"rmq/internal/watermark"
 	"rmq/replication"
 	"rmq/replication/ha/internal/failover"
@@ -124,6 +126,13 @@ func (s *Service) serve(ctx context.Context, c *peerConn, known func()) error {
 		return err
 	}
 
+	if s.o.Admit != nil && !c.keyed {
+		if err := s.o.Admit(reach.HostOf(c.conn.RemoteAddr())); err != nil {
+			s.audit(c.conn.RemoteAddr(), hello.ID, err.Error(), sharedkey.Fix)
+			c.refuse(err.Error())
+			return nil //nolint:nilerr // it is logged
+		}
+	}
 	peer := side{hello, h.Group}
 	s.noteAddress(c, peer)
 	if h.Type == FrameFetch && (c.keyed || s.isPeer(c, peer.ID)) {

@@ -64,6 +64,8 @@ type Options struct {
 	Witnesses       witness.Client // nil: only a release lets a partner continue
 	Host            string         // the boot id of this machine; "": not known
 
+	// Admit returns an error for an address that is not served without Keys. nil: all are.
+	Admit func(from netip.Addr) error
 	// Keys prove that nodes belong together; nil: any node is believed. Apache's nodes cannot prove it: see StockPeers.
 	Keys *sharedkey.Ring
 	// Users returns a digest of the users and passwords in the log, "" if there are none. It blocks until they are

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net"
+	"net/netip"
 	"regexp"
 	"slices"
 	"sync"
@@ -82,6 +83,8 @@ type Options struct {
 	// Secure receives each accepted connection before a byte of it is read, and returns the connection to use; nil:
 	// the same. It ends when the connection is closed, or at its deadline.
 	Secure func(ctx context.Context, conn net.Conn) (net.Conn, error)
+	// Admit returns an error for an address that is not served without Keys. nil: all are.
+	Admit  func(from netip.Addr) error
 	BootID string // of the machine; "": read from the kernel
 
 	gates *gate.Set
@@ -349,6 +352,7 @@ func (n *Node) listen(ctx context.Context, opened <-chan struct{}) (err error) {
 		Log:          logFrames{n},
 		Listener:     n.o.Listener,
 		Secure:       n.o.Secure,
+		Admit:        n.o.Admit,
 		Dial:         n.o.Dial,
 		Logger:       n.o.Logger,
 		Keys:         n.o.Keys,

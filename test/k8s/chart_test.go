@@ -4,6 +4,7 @@ package k8s
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"os"
@@ -205,5 +206,21 @@ func TestChartRejects(t *testing.T) {
 		out, err := render(t, values)
 		require.Error(t, err, values)
 		assert.Contains(t, out, want)
+	}
+}
+
+// Proves that a load balancer admits only private networks while there are no users, unless it is told others.
+func TestLoadBalancerSources(t *testing.T) {
+	const balancer = "external: {grpc: {type: LoadBalancer%s}}\n"
+	for values, want := range map[string]string{
+		fmt.Sprintf(balancer, ""):                                         `loadBalancerSourceRanges: ["10.0.0.0/8",`,
+		fmt.Sprintf(balancer, ", sourceRanges: [203.0.113.0/24]"):         `loadBalancerSourceRanges: ["203.0.113.0/24"]`,
+		fmt.Sprintf(balancer, "") + "users: [{name: shop, secret: shop}]": "",
+		"external: {grpc: {type: NodePort}}":                              "",
+	} {
+		out, err := render(t, values)
+		require.NoError(t, err, out)
+		require.Contains(t, out, want)
+		require.Equal(t, want != "", strings.Contains(out, "loadBalancerSourceRanges"), values)
 	}
 }

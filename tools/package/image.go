@@ -108,7 +108,7 @@ func (r *release) imageConfig(img v1.Image, arch string) *v1.ConfigFile {
 	c.Config = v1.Config{
 		User: "65532:65532", WorkingDir: "/var/lib/rmq", Cmd: []string{"mqbroker", "--with-namesrv", "-c", "/etc/rmq/broker.conf"},
 		// Docker kills a container 10 s after it has asked it to stop. A variable also applies with a user's own file and command.
-		Env:          []string{"PATH=/usr/bin", "ROCKETMQ_HOME=/var/lib/rmq", "HOME=/var/lib/rmq", "RMQ_DRAIN_TIMEOUT_MILLIS=5000"},
+		Env:          []string{"PATH=/usr/bin", "ROCKETMQ_HOME=/var/lib/rmq", "HOME=/var/lib/rmq", "RMQ_DRAIN_TIMEOUT_MILLIS=5000", "RMQ_CONTAINER=yes"},
 		ExposedPorts: map[string]struct{}{"8081/tcp": {}, "9876/tcp": {}, "10909/tcp": {}, "10911/tcp": {}, "10912/tcp": {}},
 		Volumes:      map[string]struct{}{"/var/lib/rmq": {}},
 		Healthcheck:  &v1.HealthConfig{Test: []string{"CMD", "/usr/bin/mqadmin", "ready"}, Interval: 10 * time.Second, Timeout: 5 * time.Second, StartPeriod: time.Minute, Retries: 3},

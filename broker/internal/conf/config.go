@@ -462,6 +462,7 @@ func (c *Config) FastPort() int {
 func (c *Config) review(r *config.Review) {
 	c.reviewIdentity(r)
 	c.reviewExternal(r)
+	c.reviewAudience(r)
 	c.reviewAdvertised(r)
 	c.reviewExporter(r)
 	c.reviewStore(r)

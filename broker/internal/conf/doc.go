@@ -8,6 +8,6 @@
 //		keys of Apache that have no effect here; stores that keep state in RocksDB
 //	config_replication config_store config_tier external exporter tls
 //		replication; paths and addresses; the bucket; clients on another network; the port for metrics; certificates
-//	advertised localip
-//		addresses at which others cannot reach the broker; the one that it advertises by default
+//	advertised localip audience
+//		addresses at which others cannot reach the broker; the one that it advertises by default; those that it serves
 package conf

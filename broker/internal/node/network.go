@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"net"
+	"net/netip"
 
+	"rmq/internal/reach"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
@@ -59,4 +61,21 @@ func (n *Node) AskRoute(ctx context.Context, topic string) (route protocol.Topic
 		return route, err
 	}
 	return route, err
+}
+
+// AdmitHost returns an error unless an address is served without a user or the node secret. This node's leader is, and so are
+// the members of its raft group.
+func (n *Node) AdmitHost(from netip.Addr) error {
+	if !from.IsValid() {
+		return nil
+	}
+	var nodes []string
+	if n.Serving.Load() && !reach.IsPrivate(from) {
+		st := n.Store.Status()
+		if !st.Mode.Properties().HasMembers() {
+			st.Peers = nil // a slave was admitted when it attached, and may not be now
+		}
+		nodes = ClientAddrs(&st)
+	}
+	return n.Conf().Audience(nodes...).Check(from)
 }

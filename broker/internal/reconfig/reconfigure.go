@@ -201,7 +201,9 @@ func (svc *Service) reconfigure(by string, next *conf.Settings, changes []config
 	if !slices.Equal(old.NamesrvAddr, c.NamesrvAddr) {
 		svc.register.Registrar.Resolve()
 	}
-	if old.WriteForwarding != c.WriteForwarding || old.RegisterPeriod != c.RegisterPeriod || old.ExternalAddress != c.ExternalAddress {
+	servesOthers := old.Authentication != c.Authentication || !slices.Equal(old.Served(), c.Served())
+	if old.WriteForwarding != c.WriteForwarding || old.RegisterPeriod != c.RegisterPeriod || old.ExternalAddress != c.ExternalAddress ||
+		servesOthers {
 		svc.register.Registrar.Reregister()
 	}
 

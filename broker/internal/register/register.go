@@ -10,6 +10,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/node"
 	"rmq/internal/health"
+	"rmq/internal/reach"
 	"rmq/internal/retire"
 	"rmq/internal/run"
 	"rmq/internal/witness"
@@ -550,6 +552,11 @@ func (r *Registrar) register(
 	if c.AnyID() {
 		req.Add(witness.ExtAnyID, "true")
 	}
+	served := reach.Everyone
+	if !c.Authentication {
+		served = strings.Join(c.Served(), ";")
+	}
+	req.Add(reach.Key, served)
 	req.Add(retire.ExtStored, "true")
 	req.Add(retire.ExtRetired, strconv.FormatBool(r.Topics.Retired()))
 

@@ -19,13 +19,20 @@ type Conn struct {
 	Peer netip.AddrPort
 	fast bool // the client connected to the fast port
 
-	User    auth.Session                   // owned by the reader of the connection
-	Claimed atomic.Pointer[netip.AddrPort] // the client that an unproven FORWARD_FOR has named
-	sender  atomic.Pointer[Sender]
-	source  atomic.Pointer[source]
-	use     use
-	queued  memory.Holder // its requests that wait for a worker
-	slots   []any
+	User     auth.Session                   // owned by the reader of the connection
+	Admitted Judged                         // the same: the last state in which its address was admitted
+	Claimed  atomic.Pointer[netip.AddrPort] // the client that an unproven FORWARD_FOR has named
+	sender   atomic.Pointer[Sender]
+	source   atomic.Pointer[source]
+	use      use
+	queued   memory.Holder // its requests that wait for a worker
+	slots    []any
+}
+
+// Judged has all that decides whether the address of a connection is served.
+type Judged struct {
+	Conf          *conf.Config
+	Peer, Claimed netip.Addr
 }
 
 // source is a result of [conf.Config.Source], with the arguments that may change.

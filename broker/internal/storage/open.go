@@ -216,6 +216,7 @@ func (svc *Service) openGroup(
 		}
 	}
 	ro.Secure = svc.TLS.Port.Accept
+	ro.Admit = svc.AdmitHost
 	if svc.Env.Listen != nil {
 		l, err := svc.Env.Listen(ctx, ro.Peers[ro.SelfID])
 		if err != nil {
@@ -285,6 +286,7 @@ func (svc *Service) openPair(
 	po.Lookup = svc.lookupAt
 	po.Dial = svc.TLS.SecureDial(svc.Env.Dial)
 	po.Secure = svc.TLS.AcceptSlave
+	po.Admit = svc.AdmitHost
 	if svc.Env.Listen != nil {
 		l, err := svc.Env.Listen(ctx, po.Listen)
 		if err != nil {

@@ -9,6 +9,8 @@ import (
 	"rmq/broker/internal/conf"
 	"rmq/broker/internal/node"
 	"rmq/engine"
+	"rmq/internal/reach"
+	"rmq/internal/run"
 	"rmq/replication"
 )
 
@@ -31,7 +33,11 @@ func (svc *Service) openPlugin(
 	// Both sides keep TCP's keep-alive, so a mode without heartbeats still notices a host that has vanished.
 	if n.Listen == nil {
 		n.Listen = func(ctx context.Context, addr string) (net.Listener, error) {
-			return new(net.ListenConfig).Listen(ctx, "tcp", thisHost(ctx).memberAddress(addr, c.BindAddress))
+			l, err := new(net.ListenConfig).Listen(ctx, "tcp", thisHost(ctx).memberAddress(addr, c.BindAddress))
+			if err != nil {
+				return nil, err
+			}
+			return &memberListener{Listener: l, node: svc.Node}, nil
 		}
 	}
 	if n.Dial == nil {
@@ -62,4 +68,29 @@ func (svc *Service) openPlugin(
 		return s, nil
 	}
 	return nil, errors.Join(err, log.Close())
+}
+
+// memberListener closes the connections of addresses that are not served. A registered mode has no secret to go by.
+type memberListener struct {
+	net.Listener
+	node *node.Node
+	told run.Seldom
+}
+
+// Accept implements net.Listener.
+func (l *memberListener) Accept() (net.Conn, error) {
+	for {
+		conn, err := l.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		why := l.node.AdmitHost(reach.HostOf(conn.RemoteAddr()))
+		if why == nil {
+			return conn, nil
+		}
+		_ = conn.Close() // nothing was read or written
+		if l.told.Due(why.Error()) {
+			l.node.Log.Warn("replication connection rejected", "why", why)
+		}
+	}
 }

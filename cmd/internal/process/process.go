@@ -18,6 +18,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"os/signal"
 	"runtime"
@@ -128,7 +129,8 @@ type Running struct {
 	// Broker and UsersRequired: see [console.Options].
 	Broker        string
 	UsersRequired func() bool
-	// Alive, Ready and Notes: see [daemon.HTTPOptions].
+	// Admit, Alive, Ready and Notes: see [daemon.HTTPOptions].
+	Admit               func(from netip.Addr) error
 	Alive, Ready, Notes func() []string
 	// Failed delivers the error that ends the process. nil: it cannot fail.
 	Failed <-chan error
@@ -377,7 +379,12 @@ func listenHTTP(
 	if err != nil {
 		return nil, "", fmt.Errorf("consolePasswordFile: %w", err)
 	}
+	admit := r.Admit
+	if c.HTTPAddress != "" || c.Passwords != "" {
+		admit = nil // the user has chosen who reaches the port, or who logs in
+	}
 	h, err := daemon.ListenHTTP(ctx, daemon.HTTPOptions{
+		Admit:   admit,
 		Address: c.HTTPAddress,
 		Port:    c.HTTPPort,
 		AnyPort: c.AnyHTTPPort,

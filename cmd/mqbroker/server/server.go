@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/spf13/pflag"
@@ -89,6 +90,10 @@ func read(f *process.Flags, m *mode) (*broker.Settings, []config.Notice, error) 
 		Getenv: getenv,
 	}
 	settings, notices, err := broker.LoadConfig(o)
+	if err == nil && isFirstBroker(f, m, settings) {
+		o.Env = append(o.Env, thisHostOnly)
+		settings, notices, err = broker.LoadConfig(o)
+	}
 	if err == nil && m.withNamesrv && len(settings.Get().NamesrvAddr) == 0 {
 		o.Flags = append(slices.Clone(o.Flags), config.Setting{
 			Key:   "namesrvAddr",
@@ -201,6 +206,9 @@ func start(
 	log *daemon.Log,
 ) (*process.Running, *broker.Broker, error) {
 	c := settings.Get()
+	if err := markFirstBroker(settings); err != nil {
+		return nil, nil, fmt.Errorf("storePathRootDir is %s: %w", c.StorePathRootDir, err)
+	}
 
 	limit := governMemory(c, log.Logger)
 	flush, _ := engine.ParseFlushMode(c.FlushDiskType) // the settings are validated
@@ -208,10 +216,12 @@ func start(
 
 	// The name server starts first, because the broker registers with it.
 	var ns *namesrv.NameServer
+	var current atomic.Pointer[broker.Config]
+	current.Store(c)
 	if m.withNamesrv {
 		var err error
 		o := namesrv.Options{Missing: m.dev.topics.Create, Logger: log.With("part", "namesrv")}
-		if ns, err = companion.Start(ctx, c, nil, o); err != nil {
+		if ns, err = companion.Start(ctx, current.Load, nil, o); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -229,6 +239,7 @@ func start(
 		},
 		Reconfigured: func(c *broker.Config) {
 			log.SetLevel(c.LogLevel)
+			current.Store(c)
 		},
 	})
 
@@ -264,6 +275,7 @@ func start(
 		Boot:    boot(c),
 		Ports:   ports(c, grpc) + "\n" + c.Protection(c.TLSMode, b.Users.Table()),
 		Metrics: b.Metrics(),
+		Admit:   b.Admit,
 		Alive:   b.Alive,
 		Ready:   b.Ready,
 		Notes:   b.Notes,

@@ -80,6 +80,7 @@ external:
   grpc:
     type: ClusterIP # or NodePort, LoadBalancer
     nodePort: 0 # 0: any
+    sourceRanges: [] # networks that a LoadBalancer admits; empty: the private ones of IPv4, or all with users
     annotations: {}
   remoting:
     # An address at which clients outside the cluster reach the node ports. Those inside keep using the Services.

@@ -194,6 +194,12 @@ var accessKeys = group{"Access control", []text{
 		meaning: "Further hosts that may make administrative changes while authentication is off. " +
 			"Empty: only this host and authenticated nodes.",
 	},
+	{
+		key:    "anonymousClientsFrom",
+		syntax: "IP addresses, CIDR networks, `*`, `private` or `local`, separated by `;`",
+		meaning: "Networks, beside private ones, that are served while authentication is off. `local` leaves the private ones out. " +
+			"If it is not set, a written `bindAddress`, `externalAddress` or public `brokerIP1` admits all.",
+	},
 }}
 
 var processKeys = group{"Process", []text{

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"rmq/internal/reach"
 	"rmq/internal/run"
 	"rmq/internal/sharedkey"
 	"rmq/replication/raftlog/internal/serverid"
@@ -279,6 +280,12 @@ func (n *Network) welcome(c net.Conn, r *bufio.Reader) (Hello, error) {
 
 	// The other node gets the reason too, and logs it. A peer without the key gets no other information.
 	key, err := n.challenge(c, r, &h)
+	if err == nil && key == nil {
+		if why := n.admit(c, h.Name); why != nil {
+			return h, errors.Join(&RefusedError{Why: why.Error()},
+				writeJSON(c, header{kind: kindHello, flags: flagResponse}, HelloReply{Refused: why.Error()}))
+		}
+	}
 	if err == nil && h.Lane != LaneRepair {
 		if err := n.awaitOpen(); err != nil {
 			return h, err
@@ -314,6 +321,22 @@ func (n *Network) welcome(c net.Conn, r *bufio.Reader) (Hello, error) {
 		return h, &RefusedError{Why: reply.Refused, early: reply.Early}
 	}
 	return h, c.SetDeadline(time.Time{})
+}
+
+// admit judges the address of a peer that has proven no key. A member that was added at run time is in no configuration.
+func (n *Network) admit(c net.Conn, name string) error {
+	if n.o.Admit == nil {
+		return nil
+	}
+	from := reach.HostOf(c.RemoteAddr())
+	err := n.o.Admit(from)
+	if err != nil && n.o.Listed != nil {
+		listed, _ := n.o.Listed(name)
+		if member := (reach.Policy{NoPrivate: true, Hosts: []string{listed}}); member.Admits(from) {
+			return nil
+		}
+	}
+	return err
 }
 
 // readFirst reads one of the first messages of a connection, which is to be of kind k.

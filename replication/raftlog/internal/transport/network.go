@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -60,6 +61,7 @@ type Options struct {
 	Log          Log
 	Listener     net.Listener
 	Secure       func(ctx context.Context, conn net.Conn) (net.Conn, error) // wraps accepted connections; nil: none
+	Admit        func(from netip.Addr) error                                // judges a peer without a key; nil: all are served
 	Dial         func(ctx context.Context, id, addr string) (net.Conn, error)
 	Logger       *slog.Logger
 	Peers        map[string]string // dLegerPeers

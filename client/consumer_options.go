@@ -5,9 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
+
+	"rmq/internal/config"
 )
 
 // MessageModel selects whether the members of a group share the queues or each get everything.
@@ -129,11 +132,12 @@ func (o *PushConsumerOptions) EnsureDefaults() {
 		o.Allocate = AllocateAveragely
 	}
 	if o.OffsetDir == "" {
-		home, err := os.UserHomeDir()
-		if err != nil {
-			home = "."
+		// Offsets that were stored without HOME are in the working directory.
+		o.OffsetDir = ".rocketmq_offsets"
+		_, noHome := os.UserHomeDir()
+		if _, err := os.Stat(o.OffsetDir); noHome == nil || errors.Is(err, fs.ErrNotExist) {
+			o.OffsetDir = filepath.Join(config.UserHome(), o.OffsetDir)
 		}
-		o.OffsetDir = filepath.Join(home, ".rocketmq_offsets")
 	}
 }
 

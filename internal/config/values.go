@@ -536,8 +536,8 @@ func (r *Review) Absolute(key string, path *string) {
 // tilde replaces ~ at the start of the path by the home directory, as a shell does. Apache's broker reads ~ as a
 // directory of that name below its working directory. If that exists, it has the files of a broker that is taken over.
 func (r *Review) tilde(key string, path *string) {
-	home, err := os.UserHomeDir()
-	if err != nil {
+	home := UserHome()
+	if home == "" {
 		r.Refuse(key, "there is no home directory: write the path out")
 		return
 	}

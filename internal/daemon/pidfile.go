@@ -16,6 +16,7 @@ import (
 	"syscall"
 	"time"
 
+	"rmq/internal/config"
 	"rmq/internal/host"
 )
 
@@ -40,11 +41,21 @@ func RunDir(home string) (string, error) {
 	if home != "" {
 		return filepath.Join(home, "run"), nil
 	}
-	user, err := os.UserHomeDir()
-	if err != nil {
-		return "", fmt.Errorf("no place for pid files: set ROCKETMQ_HOME: %w", err)
+	user := config.UserHome()
+	if user == "" {
+		return "", errors.New("no place for pid files: set ROCKETMQ_HOME or HOME")
 	}
 	return filepath.Join(user, ".rmq", "run"), nil
+}
+
+// Homes returns the homes that get the pid file of a daemon. Without a ROCKETMQ_HOME they are the user's (""), where the tools of
+// the next release find it, and that of an unpacked archive, where other users do. A prefix such as /usr has no conf.
+func Homes(home string) []string {
+	unpacked := config.Installation()
+	if _, err := os.Stat(filepath.Join(unpacked, "conf")); home != "" || unpacked == "" || err != nil {
+		return []string{home}
+	}
+	return []string{"", unpacked}
 }
 
 // PIDFile is the pid file of this process.
@@ -191,25 +202,27 @@ func Processes(home, role string) ([]Process, error) {
 const packagedHomes = "/var/lib/rmq"
 
 // Find returns the daemons of a role that a tool means, those started with configFile if that is set. Without a home they are
-// this user's, or else the one of the packages.
+// this user's, or else those of this installation, or else the one of the packages.
 func Find(home, role, configFile string) ([]Process, error) {
 	others := func(p Process) bool { return configFile != "" && !p.StartedWith(configFile) }
 	found, err := Processes(home, role)
 	if found = slices.DeleteFunc(found, others); len(found) > 0 || home != "" {
 		return found, err
 	}
-	packaged, packagedErr := Processes(filepath.Join(packagedHomes, role), role)
-	if errors.Is(packagedErr, fs.ErrPermission) {
-		packagedErr = nil // it is not this user's to find
+	for _, shared := range append(Homes("")[1:], filepath.Join(packagedHomes, role)) {
+		found, sharedErr := Processes(shared, role)
+		if !errors.Is(sharedErr, fs.ErrPermission) { // it is not this user's to find
+			err = errors.Join(err, sharedErr)
+		}
+		// Another user may write those files, and must not make root signal a process of a third.
+		found = slices.DeleteFunc(found, func(p Process) bool {
+			return others(p) || !host.SameOwner(p.Path, "/proc/"+strconv.Itoa(p.PID))
+		})
+		if len(found) > 0 {
+			return found, nil
+		}
 	}
-	// The user of the units writes those files, and must not make root signal a process of another user.
-	packaged = slices.DeleteFunc(packaged, func(p Process) bool {
-		return others(p) || !host.SameOwner(p.Path, "/proc/"+strconv.Itoa(p.PID))
-	})
-	if len(packaged) > 0 {
-		return packaged, nil
-	}
-	return nil, errors.Join(err, packagedErr)
+	return nil, err
 }
 
 // readPID reads a pid file, and removes it if its process is gone.

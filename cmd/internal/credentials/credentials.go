@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"regexp"
 
@@ -16,15 +15,15 @@ import (
 
 // Usage is the help text of the flag that names the file.
 const Usage = "`file` with accessKey and secretKey to sign requests with " +
-	"(default $ROCKETMQ_HOME/conf/tools.yml, if it is there)"
+	"(default conf/tools.yml in ROCKETMQ_HOME, or beside bin)"
 
 // fullWidthColon matches a key and the colon that a Chinese keyboard types after it.
 var fullWidthColon = regexp.MustCompile(`(?m)^(\s*\w+)\s*：`)
 
-// Load reads a file in the format of Apache's conf/tools.yml. If name is "", it reads the one in ROCKETMQ_HOME, which
+// Load reads a file in the format of Apache's conf/tools.yml. If name is "", it reads that of the installation, which
 // may be missing or empty.
 func Load(name string) (auth.Credentials, error) {
-	home := os.Getenv("ROCKETMQ_HOME")
+	home := config.Installation()
 	optional := name == ""
 	if optional {
 		if home == "" {

@@ -83,18 +83,18 @@ func javaValue(key, value string) string {
 // an upgrade would start without the messages.
 func (f *Flags) Getenv(data, key string) (func(name string) string, []config.Notice) {
 	if f.userHome == nil || f.userHome.Value == "" {
-		return withHome(userHome()), nil
+		return withHome(dataHome(data)), nil
 	}
 	home := f.userHome.Value
 	wanted := filepath.Join(home, data)
-	earlier := filepath.Join(userHome(), data)
+	earlier := filepath.Join(dataHome(data), data)
 
 	var notices []config.Notice
 	if entries, _ := os.ReadDir(earlier); len(entries) > 0 && earlier != wanted {
 		used, unused := wanted, earlier
 		if _, err := os.Stat(wanted); err != nil {
 			used, unused = earlier, wanted
-			home = userHome()
+			home = dataHome(data)
 		}
 		notices = append(notices, config.Notice{
 			Key:  f.userHome.Key,
@@ -105,10 +105,14 @@ func (f *Flags) Getenv(data, key string) (func(name string) string, []config.Not
 	return withHome(home), notices
 }
 
-// userHome returns HOME, or on Windows the profile of the user; "" if there is none.
-func userHome() string {
-	home, _ := os.UserHomeDir() // empty after an error
-	return home
+// dataHome returns the user's home. Without HOME, a name server of 1.0 has left its data in the working directory, where it stays.
+func dataHome(data string) string {
+	if _, err := os.UserHomeDir(); err != nil && data == "namesrv" {
+		if entries, _ := os.ReadDir(data); len(entries) > 0 {
+			return ""
+		}
+	}
+	return config.UserHome()
 }
 
 // withHome returns os.Getenv with home as the value of HOME.

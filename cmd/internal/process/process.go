@@ -238,14 +238,7 @@ func serve(l *Loaded, file string, log *daemon.Log, stdout io.Writer) (code int,
 		return startCode(err), errors.Join(err, shutdown(r))
 	}
 
-	// The daemon works without a pid file, so a failure here is only a warning.
-	pid, err := daemon.WritePID(l.Home, r.Role, r.Host, r.Port, file)
-	if err == nil && pages != nil {
-		err = pid.AddHTTP(pages.Addr())
-	}
-	if err != nil {
-		log.Warn("the pid file cannot be written: mqshutdown will not find this process", "err", err)
-	}
+	pids := writePIDs(l.Home, r, file, pages, log.Logger)
 
 	log.Info(r.Role+" started",
 		"version", version.String(), "go", runtime.Version(), "pid", os.Getpid())
@@ -295,7 +288,7 @@ func serve(l *Loaded, file string, log *daemon.Log, stdout io.Writer) (code int,
 			err = errors.Join(err, pageErr)
 		}
 	}
-	if pid != nil {
+	for _, pid := range pids {
 		err = errors.Join(err, pid.Remove())
 	}
 	if err == nil {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"os/signal"
 	"slices"
@@ -55,7 +56,7 @@ var stopHelp = Help{
 	Program: "mqshutdown broker|namesrv",
 	Summary: "Stop the brokers or name servers of this host gracefully, and wait until they have exited.\n\n" +
 		"They are found by their pid files in ROCKETMQ_HOME/run.\n" +
-		"Without that variable they are those of this user, or else those of the systemd units.\n" +
+		"Without that variable they are those of this user, this installation or the systemd units.\n" +
 		"The key rocketmqHome in the file of -c overrides ROCKETMQ_HOME.",
 	Examples: []string{
 		"mqshutdown broker",
@@ -153,4 +154,26 @@ func stopAll(ctx context.Context, r stopRequest, stdout io.Writer) error {
 		}
 	}
 	return err
+}
+
+// writePIDs writes the files by which mqshutdown finds this process. The daemon works without them, so a failure is only a warning.
+func writePIDs(home string, r *Running, configFile string, pages *pages, log *slog.Logger) (pids []*daemon.PIDFile) {
+	var errs []error
+	homes := daemon.Homes(home)
+	for _, home := range homes {
+		pid, err := daemon.WritePID(home, r.Role, r.Host, r.Port, configFile)
+		if err == nil {
+			pids = append(pids, pid)
+		}
+		if err == nil && pages != nil {
+			err = pid.AddHTTP(pages.Addr())
+		}
+		if err != nil {
+			errs = append(errs, err)
+		}
+	}
+	if len(errs) == len(homes) {
+		log.Warn("the pid file cannot be written: mqshutdown will not find this process", "err", errors.Join(errs...))
+	}
+	return pids
 }

@@ -102,7 +102,7 @@ func (p *proxyFlags) read(f *process.Flags) error {
 
 // defaultFile returns the path at which Apache's proxy looks for a file, or "" if it is not there.
 func defaultFile(name string) string {
-	home := cmp.Or(os.Getenv("RMQ_PROXY_HOME"), os.Getenv("ROCKETMQ_HOME"))
+	home := cmp.Or(os.Getenv("RMQ_PROXY_HOME"), config.Installation())
 	file := filepath.Join(home, "conf", name)
 	if _, err := os.Stat(file); home == "" || errors.Is(err, fs.ErrNotExist) {
 		return ""

@@ -209,7 +209,7 @@ var processKeys = group{"Process", []text{
 		computed: "`$ROCKETMQ_HOME`",
 		meaning: "Installation directory. " +
 			"The pid file for `mqshutdown` goes into its subdirectory `run`. " +
-			"Empty: a directory below the user's home is used.",
+			"Empty: into `~/.rmq/run`, and into `run` beside `bin` and `conf`.",
 	},
 	{
 		key:    "configBlackList",

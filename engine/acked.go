@@ -40,7 +40,7 @@ const ackedEvery = 5 * time.Millisecond
 
 // openAcked opens or creates the file.
 func openAcked(o *Options, l *CommitLog) (*ackedFile, error) {
-	f, err := o.FS.OpenFile(path.Join(layout.OwnDir(o.Dir), layout.Acked), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+	f, err := o.FS.OpenFile(path.Join(layout.OwnDir(o.Dir), layout.Acked), os.O_RDWR|os.O_CREATE|os.O_TRUNC, vfs.FileMode)
 	if err != nil {
 		return nil, err
 	}

@@ -151,7 +151,7 @@ func (s *links) file(offset int64, flag int) (vfs.File, error) {
 	if !s.readOnly {
 		flag |= os.O_RDWR
 	}
-	f, err := s.fs.OpenFile(s.name(first), flag, 0o644)
+	f, err := s.fs.OpenFile(s.name(first), flag, vfs.FileMode)
 	if err != nil {
 		return nil, err
 	}
@@ -165,7 +165,7 @@ func (s *links) file(offset int64, flag int) (vfs.File, error) {
 // flush writes the pending links, and continues at the offset next.
 func (s *links) flush(next int64) error {
 	if len(s.pending) > 0 {
-		if err := s.fs.MkdirAll(s.dir, 0o755); err != nil {
+		if err := s.fs.MkdirAll(s.dir, vfs.DirMode); err != nil {
 			return err
 		}
 	}

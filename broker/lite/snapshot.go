@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"rmq/internal/run"
+	"rmq/internal/vfs"
 )
 
 const (
@@ -81,13 +82,13 @@ func (x *Index) snapshotIfDue(background *run.Group) error {
 func (x *Index) writeSnapshot() error {
 	err := errors.Join(
 		x.links.flush(x.next),
-		x.o.FS.MkdirAll(x.o.Dir, 0o755),
+		x.o.FS.MkdirAll(x.o.Dir, vfs.DirMode),
 	)
 	if err != nil {
 		return err
 	}
 	name := x.snapshotPath() + ".tmp"
-	f, err := x.o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+	f, err := x.o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC, vfs.FileMode)
 	if err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"rmq/client"
+	"rmq/internal/vfs"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -327,10 +328,10 @@ func (g *groupState) save(dir string) error {
 		name := filepath.Join(dir, base)
 		var p page
 		m.text(&p)
-		if err := os.MkdirAll(dir, 0o755); err != nil {
+		if err := os.MkdirAll(dir, vfs.DirMode); err != nil {
 			return err
 		}
-		if err := os.WriteFile(name, []byte(p.String()), 0o644); err != nil {
+		if err := os.WriteFile(name, []byte(p.String()), vfs.FileMode); err != nil {
 			return err
 		}
 		g.files[m.ClientID] = name

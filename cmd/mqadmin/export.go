@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"rmq/internal/overview"
+	"rmq/internal/vfs"
 	"rmq/remoting/protocol"
 )
 
@@ -32,11 +33,11 @@ func export(t *tool, dir, name string, v any) (any, error) {
 	if err := printJSON(&p, v); err != nil {
 		return nil, err
 	}
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	if err := os.MkdirAll(dir, vfs.DirMode); err != nil {
 		return nil, usage("--file-path=%s: %v", dir, err)
 	}
 	file := filepath.Join(dir, name)
-	if err := os.WriteFile(file, []byte(p.String()), 0o644); err != nil {
+	if err := os.WriteFile(file, []byte(p.String()), vfs.FileMode); err != nil {
 		return nil, usage("--file-path=%s: %v", dir, err)
 	}
 	return newReport(nil, "export %s success", file), nil

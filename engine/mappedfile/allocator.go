@@ -387,14 +387,14 @@ type draft struct {
 // Safe for concurrent use.
 func (a *Allocator) newDraft(start int64, reserve func(draft) error) (d draft, err error) {
 	o := &a.q.o
-	if err := o.FS.MkdirAll(o.Making, 0o755); err != nil {
+	if err := o.FS.MkdirAll(o.Making, vfs.DirMode); err != nil {
 		return d, err
 	}
 	d.path = pathOf(o.Making, start)
 	if a.cannotFit() {
 		return d, fileErr("allocate", d.path, syscall.ENOSPC)
 	}
-	if d.File, err = o.FS.OpenFile(d.path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644); err != nil {
+	if d.File, err = o.FS.OpenFile(d.path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, vfs.FileMode); err != nil {
 		return d, err
 	}
 	if err = reserve(d); err == nil {

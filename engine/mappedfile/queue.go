@@ -77,7 +77,7 @@ func Open(o Options) (*MappedFileQueue, error) {
 	q := &MappedFileQueue{o: o}
 	q.files.Store(&[]*MappedFile{})
 	if !o.ReadOnly {
-		if err := o.FS.MkdirAll(o.Dir, 0o755); err != nil {
+		if err := o.FS.MkdirAll(o.Dir, vfs.DirMode); err != nil {
 			return nil, err
 		}
 	}
@@ -309,7 +309,7 @@ func (q *MappedFileQueue) RetireFrom(off int64) error {
 // aside moves the file of m out of the directory.
 func (q *MappedFileQueue) aside(m *MappedFile) (string, error) {
 	aside := path.Join(q.o.Making, "retired-"+format.FileName(m.start))
-	err := q.o.FS.MkdirAll(q.o.Making, 0o755)
+	err := q.o.FS.MkdirAll(q.o.Making, vfs.DirMode)
 	if err == nil {
 		err = q.o.FS.Rename(m.path, aside)
 	}

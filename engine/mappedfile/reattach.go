@@ -30,13 +30,13 @@ func (q *MappedFileQueue) Reattach(m *MappedFile, end int64) error {
 func (q *MappedFileQueue) ReattachIf(m *MappedFile, end int64, unchanged func() bool) error {
 	fsys := q.o.FS
 	made := path.Join(q.o.Making, "restored-"+format.FileName(m.start))
-	if err := errors.Join(fsys.MkdirAll(q.o.Making, 0o755), fsys.MkdirAll(q.o.Dir, 0o755)); err != nil {
+	if err := errors.Join(fsys.MkdirAll(q.o.Making, vfs.DirMode), fsys.MkdirAll(q.o.Dir, vfs.DirMode)); err != nil {
 		return err
 	}
 	if u, err := fsys.Usage(q.o.Making); err == nil && u.Avail < m.size {
 		return &SpaceError{Path: m.path, Need: m.size, Have: u.Avail, Err: syscall.ENOSPC} // each attempt would fill the disk
 	}
-	f, err := fsys.OpenFile(made, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+	f, err := fsys.OpenFile(made, os.O_RDWR|os.O_CREATE|os.O_TRUNC, vfs.FileMode)
 	if err != nil {
 		return err
 	}

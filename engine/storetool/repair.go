@@ -345,7 +345,7 @@ func (r *repairer) keepEnds() error {
 			r.rep.LostEnds = append(r.rep.LostEnds, text)
 		}
 	}
-	if err := r.fs.MkdirAll(path.Join(r.out.Dir, "rmq"), 0o755); err != nil {
+	if err := r.fs.MkdirAll(path.Join(r.out.Dir, "rmq"), vfs.DirMode); err != nil {
 		return err
 	}
 	return engine.AddQueueOffsets(r.fs, r.out.Dir, list)
@@ -488,7 +488,7 @@ func (r *repairer) derive(ctx context.Context) error {
 // aside returns an unused name in rmq/broken of the result, and adds it to the report.
 func (r *repairer) aside(what string) (string, error) {
 	dir := path.Join(r.out.Dir, "rmq", "broken")
-	if err := r.fs.MkdirAll(dir, 0o755); err != nil {
+	if err := r.fs.MkdirAll(dir, vfs.DirMode); err != nil {
 		return "", err
 	}
 
@@ -544,7 +544,7 @@ func (r *repairer) copyRange(
 		if err != nil {
 			return err
 		}
-		out, err := r.fs.OpenFile(to, os.O_RDWR|os.O_CREATE, st.Mode().Perm()|0o600)
+		out, err := r.fs.OpenFile(to, os.O_RDWR|os.O_CREATE, st.Mode().Perm()&^0o007|0o600)
 		if err != nil {
 			return err
 		}

@@ -250,7 +250,7 @@ func (r *repairer) copyTree(ctx context.Context, from, to string) error {
 		}
 		return r.copyRange(ctx, from, 0, to, st.Size(), st.Size())
 	}
-	if err := r.fs.MkdirAll(to, st.Mode().Perm()|0o700); err != nil {
+	if err := r.fs.MkdirAll(to, st.Mode().Perm()&^0o007|0o700); err != nil {
 		return err
 	}
 	return disk.EachEntry(r.s.disk, from, func(e fs.DirEntry, name string) error {
@@ -267,7 +267,7 @@ func (r *repairer) copyOwn(ctx context.Context) error {
 		if name == "prepared" || name == "derive" || unusable && r.s.units == nil {
 			return nil
 		}
-		if err := r.fs.MkdirAll(to, 0o755); err != nil {
+		if err := r.fs.MkdirAll(to, vfs.DirMode); err != nil {
 			return err
 		}
 		return r.copyTree(ctx, from, path.Join(to, name))
@@ -338,7 +338,7 @@ func (r *repairer) inPlace(ctx context.Context) error {
 		if err := r.moveAside(r.out.IndexDir, "index"); err != nil {
 			return err
 		}
-		if err := r.fs.MkdirAll(r.out.IndexDir, 0o755); err != nil {
+		if err := r.fs.MkdirAll(r.out.IndexDir, vfs.DirMode); err != nil {
 			return err
 		}
 	}
@@ -436,7 +436,7 @@ func (r *repairer) zero(seg segment, pos int64) error {
 
 // writeInto writes b at off of a file of the given size, which is made if it does not exist.
 func writeInto(fsys vfs.FS, name string, size, off int64, b []byte) error {
-	f, err := fsys.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
+	f, err := fsys.OpenFile(name, os.O_RDWR|os.O_CREATE, vfs.FileMode)
 	if err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/repair"
+	"rmq/internal/vfs"
 	"rmq/message"
 )
 
@@ -271,7 +272,7 @@ func (r *repairer) putLost() error {
 	size := r.s.o.QueueFileBytes
 	for _, run := range r.lost {
 		dir := r.queueDirOf(run.queue)
-		if err := r.fs.MkdirAll(dir, 0o755); err != nil {
+		if err := r.fs.MkdirAll(dir, vfs.DirMode); err != nil {
 			return err
 		}
 		for at, end := run.from*format.CQEntryBytes, run.to*format.CQEntryBytes; at < end; {

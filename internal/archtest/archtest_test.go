@@ -136,6 +136,23 @@ func TestOnlyCommandsPrint(t *testing.T) {
 	}
 }
 
+// Proves that servers, the library and the tools for stores name no mode that gives other users of the host a right.
+func TestNoRightsForOthers(t *testing.T) {
+	open := regexp.MustCompile(`(Mkdir|OpenFile|Open|Write)\w*\(.*, 0o?[0-7]{2}[1-7]\b|os\.Create\(|ModePerm`)
+	require.Regexp(t, open, "fs.MkdirAll(dir, 0o755)")
+	for _, name := range programs(t) {
+		if under(name, "bench", "cmd/rmqbench", "results", "test", "tools", "examples", "cmd/mqadmin/man.go", "internal/lab",
+			"internal/crashtest", "internal/vfs/powercut", "internal/vfs/vfstest", "engine/internal/enginetest", "replication/conformance") {
+			continue
+		}
+		b, err := os.ReadFile(filepath.Join(root, name))
+		require.NoError(t, err)
+		for _, line := range open.FindAll(b, -1) {
+			t.Errorf("%s has %s: use vfs.FileMode or vfs.DirMode", name, line)
+		}
+	}
+}
+
 // machine matches a path of a particular machine and the name of a package host; its own parts are
 // taken apart so that it does not match this file.
 var machine = regexp.MustCompile(`(^|[^A-Za-z0-9_.])/` + `(work|farm|home|root)/` +

@@ -24,7 +24,7 @@ import (
 //
 // Two Saves of one name must not run at once.
 func Save(fsys vfs.FS, name string, b []byte) error {
-	return saveAs(fsys, name, b, 0o644)
+	return saveAs(fsys, name, b, vfs.FileMode)
 }
 
 // SaveSecret is [Save] for a file that only the user of this process may read.
@@ -79,7 +79,7 @@ func makeDir(fsys vfs.FS, dir string) error {
 			return err
 		}
 	}
-	if err := fsys.MkdirAll(dir, 0o755); err != nil {
+	if err := fsys.MkdirAll(dir, vfs.DirMode); err != nil {
 		return err
 	}
 	return fsys.SyncDir(path.Dir(dir))

@@ -18,6 +18,7 @@ import (
 
 	"rmq/internal/config"
 	"rmq/internal/host"
+	"rmq/internal/vfs"
 )
 
 // Process is a running daemon, as described by its pid file.
@@ -72,7 +73,7 @@ func WritePID(home, role, bind string, port int, configFile string) (*PIDFile, e
 	if err != nil {
 		return nil, err
 	}
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	if err := os.MkdirAll(dir, vfs.DirMode); err != nil {
 		return nil, err
 	}
 	if configFile != "" {
@@ -112,7 +113,7 @@ func WritePID(home, role, bind string, port int, configFile string) (*PIDFile, e
 // process in it.
 func lockFile(name string) (*os.File, error) {
 	for try := 0; ; try++ {
-		f, err := host.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
+		f, err := host.OpenFile(name, os.O_RDWR|os.O_CREATE, vfs.FileMode)
 		if err != nil {
 			return nil, err
 		}

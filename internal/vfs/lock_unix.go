@@ -52,7 +52,7 @@ func (osFS) Lock(name string) (io.Closer, error) {
 	}
 	var fd int
 	err = retry(func() (err error) {
-		fd, err = unix.Open(name, flag, 0o644)
+		fd, err = unix.Open(name, flag, FileMode)
 		return err
 	})
 	if err != nil {

@@ -33,7 +33,7 @@ func (c closer) Close() error { return c() }
 
 // lockFile locks byte 0, as Java does, and writes [LockText].
 func lockFile(name string) (release func() error, err error) {
-	f, err := host.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
+	f, err := host.OpenFile(name, os.O_RDWR|os.O_CREATE, FileMode)
 	if err != nil {
 		return nil, errors.Unwrap(err)
 	}

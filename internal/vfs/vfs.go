@@ -17,6 +17,13 @@ import (
 // ErrIO is the error of an operation when the disk itself has failed.
 var ErrIO error = syscall.EIO
 
+// The modes of new files and directories. Other users of the host get no rights, since a directory that somebody else has made may
+// let them in. The group reads, for backups and Kubernetes' fsGroup.
+const (
+	FileMode = 0o640
+	DirMode  = 0o750
+)
+
 // FS opens, names and removes files. Paths are slash-separated and used as given.
 // Errors are [*os.PathError] or [*os.LinkError] wrapping a syscall.Errno, so that
 // errors.Is(err, os.ErrNotExist) and errors.Is(err, syscall.ENOSPC) work on every kind.

@@ -65,7 +65,7 @@ func WriteSynced(fsys FS, name string, flag int, perm fs.FileMode, b []byte) err
 // leaves either the old content or the new.
 func ReplaceFile(fsys FS, name string, b []byte) error {
 	tmp := name + ".tmp"
-	if err := WriteSynced(fsys, tmp, os.O_TRUNC, 0o644, b); err != nil {
+	if err := WriteSynced(fsys, tmp, os.O_TRUNC, FileMode, b); err != nil {
 		return err
 	}
 	if err := fsys.Rename(tmp, name); err != nil {

@@ -234,10 +234,10 @@ func (l *CommitLog) CopyAside(prefix string, m *mappedfile.MappedFile, from, to 
 	dir := l.brokenDir()
 	base := fmt.Sprintf("%s%s-%d", prefix, format.FileName(from), l.o.Clock().UnixMilli())
 	name := path.Join(dir, base)
-	if err := l.o.FS.MkdirAll(dir, 0o755); err != nil {
+	if err := l.o.FS.MkdirAll(dir, vfs.DirMode); err != nil {
 		return "", disk.SpaceErr(l.o.FS, l.o.Dir, to-from, err)
 	}
-	f, err := l.o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+	f, err := l.o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC, vfs.FileMode)
 	if err != nil {
 		return "", disk.SpaceErr(l.o.FS, dir, to-from, err)
 	}

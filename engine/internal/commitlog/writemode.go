@@ -107,11 +107,11 @@ func (o *Options) checkDirect(dir string) error {
 	if o.Write != WriteDirect {
 		return nil
 	}
-	if err := o.FS.MkdirAll(dir, 0o755); err != nil {
+	if err := o.FS.MkdirAll(dir, vfs.DirMode); err != nil {
 		return err
 	}
 	name := path.Join(dir, "direct")
-	f, err := o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
+	f, err := o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE, vfs.FileMode)
 	if err != nil {
 		return err
 	}

@@ -82,7 +82,7 @@ func createIndexFile(
 	slots, entries int32,
 	after *format.IndexHeader,
 ) (*indexFile, error) {
-	f, err := fsys.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o644)
+	f, err := fsys.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, vfs.FileMode)
 	if err != nil {
 		return nil, err
 	}

@@ -69,7 +69,7 @@ func New(o Options) *Index {
 // dropped, as Apache does, and made again from the log. clean means that the last owner had
 // closed; stamp is indexMsgTimestamp of the checkpoint.
 func (x *Index) Load(ctx context.Context, clean bool, stamp int64) error {
-	if err := x.o.FS.MkdirAll(x.o.Dir, 0o755); err != nil {
+	if err := x.o.FS.MkdirAll(x.o.Dir, vfs.DirMode); err != nil {
 		return err
 	}
 	entries, err := x.o.FS.ReadDir(x.o.Dir)
@@ -769,7 +769,7 @@ func (x *Index) Reset(context.Context) error {
 	if err := x.Close(); err != nil {
 		return err
 	}
-	if err := x.o.FS.MkdirAll(x.o.Dir, 0o755); err != nil {
+	if err := x.o.FS.MkdirAll(x.o.Dir, vfs.DirMode); err != nil {
 		return err
 	}
 	entries, err := x.o.FS.ReadDir(x.o.Dir)

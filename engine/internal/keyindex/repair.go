@@ -13,6 +13,7 @@ import (
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
 	"rmq/internal/run"
+	"rmq/internal/vfs"
 )
 
 // indexRebuild is the state of an index that has met corruption. The corrupt file and all later ones are removed, and
@@ -118,7 +119,7 @@ func (x *Index) dropCorrupt() (*indexRebuild, error) {
 	defer x.io.Unlock()
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if err := x.o.FS.MkdirAll(x.o.Dir, 0o755); err != nil {
+	if err := x.o.FS.MkdirAll(x.o.Dir, vfs.DirMode); err != nil {
 		return r, err
 	}
 	for slices.Contains(x.files, r.corrupt) {

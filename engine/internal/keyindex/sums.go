@@ -160,10 +160,10 @@ func (x *Index) saveSums(f *indexFile, b []byte) {
 	if b == nil {
 		return
 	}
-	err := x.o.FS.MkdirAll(x.o.SumsDir, 0o755)
+	err := x.o.FS.MkdirAll(x.o.SumsDir, vfs.DirMode)
 	var file vfs.File
 	if err == nil {
-		file, err = x.o.FS.OpenFile(x.sumsPath(f.path), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o644)
+		file, err = x.o.FS.OpenFile(x.sumsPath(f.path), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, vfs.FileMode)
 	}
 	if err == nil {
 		_, err = file.WriteAt(b, 0)

@@ -46,7 +46,7 @@ func (c *CheckpointFile) Sum(p format.CheckpointPage) uint32 {
 // the new one.
 func (c *CheckpointFile) Save(p format.CheckpointPage) error {
 	b := format.AppendCheckpointPage(nil, p)
-	if err := vfs.WriteSynced(c.fs, c.Path, 0, 0o644, b); err != nil {
+	if err := vfs.WriteSynced(c.fs, c.Path, 0, vfs.FileMode, b); err != nil {
 		return err
 	}
 	return c.fs.SyncDir(path.Dir(c.Path))

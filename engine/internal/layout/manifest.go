@@ -216,7 +216,7 @@ func saveManifest(fsys vfs.FS, root string, m *StoreManifest) error {
 	}
 	body = append(body, '\n')
 	dir := OwnDir(root)
-	if err := fsys.MkdirAll(dir, 0o755); err != nil {
+	if err := fsys.MkdirAll(dir, vfs.DirMode); err != nil {
 		return err
 	}
 	name := path.Join(dir, Manifest)

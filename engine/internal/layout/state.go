@@ -112,7 +112,7 @@ type StateFile struct {
 // OpenState opens or creates the state file; the next write takes the slot after old's.
 func OpenState(fsys vfs.FS, dir string, old *StoreState) (*StateFile, error) {
 	name := path.Join(dir, State)
-	f, err := fsys.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
+	f, err := fsys.OpenFile(name, os.O_RDWR|os.O_CREATE, vfs.FileMode)
 	if err != nil {
 		return nil, err
 	}

@@ -211,10 +211,10 @@ func (t *Table) openToWrite(q *ConsumeQueue, start int64) (*queueFile, error) {
 func (t *Table) createFile(q *ConsumeQueue, start, base int64, empty bool) (f vfs.File, err error) {
 	const flags = os.O_RDWR | os.O_CREATE | os.O_TRUNC
 	name := t.filePath(q, start)
-	f, err = t.o.FS.OpenFile(name, flags, 0o644)
+	f, err = t.o.FS.OpenFile(name, flags, vfs.FileMode)
 	if errors.Is(err, fs.ErrNotExist) {
-		if err = t.o.FS.MkdirAll(t.queueDir(q), 0o755); err == nil {
-			f, err = t.o.FS.OpenFile(name, flags, 0o644)
+		if err = t.o.FS.MkdirAll(t.queueDir(q), vfs.DirMode); err == nil {
+			f, err = t.o.FS.OpenFile(name, flags, vfs.FileMode)
 		}
 	}
 	if err != nil {

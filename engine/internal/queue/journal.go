@@ -418,7 +418,7 @@ func (t *Table) rotateJournal(closed bool) (err error) {
 	// Until the new file is in place, any failure must lead to another rotation.
 	j.broken = true
 	making := j.path + ".new"
-	j.f, err = j.fs.OpenFile(making, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+	j.f, err = j.fs.OpenFile(making, os.O_RDWR|os.O_CREATE|os.O_TRUNC, vfs.FileMode)
 	if err != nil {
 		return disk.SpaceErr(j.fs, making, journalBlock, err)
 	}

@@ -88,10 +88,10 @@ var errOldestGone = errors.New("the oldest segments are missing, and retention h
 
 // SetLength creates the file if it is missing, and makes its length n, durably.
 func SetLength(fsys vfs.FS, name string, n int64) error {
-	if err := fsys.MkdirAll(path.Dir(name), 0o755); err != nil {
+	if err := fsys.MkdirAll(path.Dir(name), vfs.DirMode); err != nil {
 		return err
 	}
-	f, err := fsys.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
+	f, err := fsys.OpenFile(name, os.O_RDWR|os.O_CREATE, vfs.FileMode)
 	if err != nil {
 		return err
 	}

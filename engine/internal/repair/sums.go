@@ -14,6 +14,7 @@ import (
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
 	"rmq/engine/mappedfile"
+	"rmq/internal/vfs"
 	"rmq/message"
 )
 
@@ -75,10 +76,10 @@ func (m *logSums) compare(start int64, have cellSum, stale func() bool) (cellSum
 		return have, nil
 	}
 	name, off := m.place(start)
-	f, err := m.h.o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
+	f, err := m.h.o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE, vfs.FileMode)
 	if errors.Is(err, fs.ErrNotExist) {
-		if err = m.h.o.FS.MkdirAll(m.Dir(), 0o755); err == nil {
-			f, err = m.h.o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
+		if err = m.h.o.FS.MkdirAll(m.Dir(), vfs.DirMode); err == nil {
+			f, err = m.h.o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE, vfs.FileMode)
 		}
 	}
 	if err != nil {

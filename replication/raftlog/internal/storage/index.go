@@ -255,7 +255,7 @@ func (s *sidecar) open(g *sideSegment) error {
 	if g.f != nil {
 		return nil
 	}
-	f, err := s.fs.OpenFile(s.name(g.start), os.O_RDWR|os.O_CREATE, 0o644)
+	f, err := s.fs.OpenFile(s.name(g.start), os.O_RDWR|os.O_CREATE, vfs.FileMode)
 	if err != nil {
 		return err
 	}
@@ -406,9 +406,9 @@ func (s *sidecar) validUpto(start int64, b []byte) uint64 {
 
 // create makes an empty file for the segment at start, whose first index is base. Called with mu held.
 func (s *sidecar) create(start int64, base uint64) (*sideSegment, error) {
-	f, err := s.fs.OpenFile(s.name(start), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
-	if errors.Is(err, fs.ErrNotExist) && s.fs.MkdirAll(s.dir, 0o755) == nil { // the directory was deleted
-		f, err = s.fs.OpenFile(s.name(start), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+	f, err := s.fs.OpenFile(s.name(start), os.O_RDWR|os.O_CREATE|os.O_TRUNC, vfs.FileMode)
+	if errors.Is(err, fs.ErrNotExist) && s.fs.MkdirAll(s.dir, vfs.DirMode) == nil { // the directory was deleted
+		f, err = s.fs.OpenFile(s.name(start), os.O_RDWR|os.O_CREATE|os.O_TRUNC, vfs.FileMode)
 	}
 	if err != nil {
 		return nil, err

@@ -9,6 +9,7 @@ import (
 	"path"
 
 	"rmq/engine"
+	"rmq/internal/vfs"
 )
 
 // Start is the last entry before the log.
@@ -77,7 +78,7 @@ func OpenLogStore(ctx context.Context, o Options) (*LogStore, error) {
 func (s *LogStore) open(ctx context.Context) error {
 	fsys := s.engine.Options().FS
 	dir := path.Join(s.dir, indexDir)
-	if err := fsys.MkdirAll(dir, 0o755); err != nil {
+	if err := fsys.MkdirAll(dir, vfs.DirMode); err != nil {
 		return err
 	}
 	if err := errors.Join(fsys.SyncDir(path.Dir(s.dir)), fsys.SyncDir(s.dir)); err != nil {

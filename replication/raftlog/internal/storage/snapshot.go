@@ -88,7 +88,7 @@ func OpenSnapshots(fsys vfs.FS, dir string, log *LogStore) (*SnapshotStore, erro
 		dir: path.Join(dir, snapshotDir),
 		log: log,
 	}
-	if err := fsys.MkdirAll(s.dir, 0o755); err != nil {
+	if err := fsys.MkdirAll(s.dir, vfs.DirMode); err != nil {
 		return nil, err
 	}
 	if err := fsys.SyncDir(dir); err != nil {

@@ -84,7 +84,10 @@ func sendMessage(f *flags) action {
 		if res == nil {
 			return nil, err
 		}
-		return []sentRow{newSentRow(res)}, nil
+		if res.Status != client.SendOK {
+			err = fmt.Errorf("%s: the message is stored, but less safely than the broker is set to: see mqadmin health", res.Status)
+		}
+		return []sentRow{newSentRow(res)}, err
 	}
 }
 

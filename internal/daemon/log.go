@@ -13,7 +13,6 @@ import (
 	"sync/atomic"
 
 	"rmq/internal/host"
-	"rmq/internal/vfs"
 )
 
 // Log is the log of a process. Its Logger may be used by any number of goroutines.
@@ -92,7 +91,7 @@ type rotatedFile struct {
 }
 
 func openRotated(name string, maxBytes int64, keep int) (*rotatedFile, error) {
-	if err := os.MkdirAll(filepath.Dir(name), vfs.DirMode); err != nil {
+	if err := os.MkdirAll(filepath.Dir(name), 0o750); err != nil {
 		return nil, err
 	}
 	r := &rotatedFile{name: name, max: maxBytes, keep: keep}
@@ -100,7 +99,7 @@ func openRotated(name string, maxBytes int64, keep int) (*rotatedFile, error) {
 }
 
 func (r *rotatedFile) open() error {
-	f, err := host.OpenFile(r.name, os.O_WRONLY|os.O_CREATE|os.O_APPEND, vfs.FileMode)
+	f, err := host.OpenFile(r.name, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o640)
 	if err != nil {
 		return err
 	}

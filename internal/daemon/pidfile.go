@@ -18,7 +18,6 @@ import (
 
 	"rmq/internal/config"
 	"rmq/internal/host"
-	"rmq/internal/vfs"
 )
 
 // Process is a running daemon, as described by its pid file.
@@ -73,7 +72,7 @@ func WritePID(home, role, bind string, port int, configFile string) (*PIDFile, e
 	if err != nil {
 		return nil, err
 	}
-	if err := os.MkdirAll(dir, vfs.DirMode); err != nil {
+	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return nil, err
 	}
 	if configFile != "" {
@@ -113,7 +112,7 @@ func WritePID(home, role, bind string, port int, configFile string) (*PIDFile, e
 // process in it.
 func lockFile(name string) (*os.File, error) {
 	for try := 0; ; try++ {
-		f, err := host.OpenFile(name, os.O_RDWR|os.O_CREATE, vfs.FileMode)
+		f, err := host.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o640)
 		if err != nil {
 			return nil, err
 		}

@@ -19,7 +19,7 @@ import (
 
 const (
 	publicHost = "203.0.113.7"
-	// unpublished stands for the default, which the bindAddress of these tests would replace.
+	// unpublished restores the default, which the bindAddress of these tests would replace.
 	unpublished = "anonymousClientsFrom=private"
 )
 

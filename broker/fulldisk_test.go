@@ -143,7 +143,7 @@ func TestFullDiskKeepsPending(t *testing.T) {
 	}
 }
 
-// Proves that a full disk still deletes what nobody waits for, and everything where a key says so.
+// Proves that a full disk still deletes what nobody waits for, and everything where a key allows it.
 func TestFullDiskDeletes(t *testing.T) {
 	behind := func(p *peer) {
 		p.beat("client", "G", "T")

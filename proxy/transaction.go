@@ -100,7 +100,7 @@ func (c *client) recover(req *protocol.Command) {
 	}
 }
 
-// notAsked tells the broker of a check that it must not count. To any other broker this is an unknown outcome.
+// notAsked reports a check that the broker must not count. To any other broker this is an unknown outcome.
 func (c *client) notAsked(topic string, check *protocol.CheckTransactionStateHeader) {
 	req := protocol.NewRequest(protocol.RequestEndTransaction)
 	protocol.EncodeExt(req, protocol.EndTransactionHeader{

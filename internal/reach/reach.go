@@ -39,7 +39,7 @@ type Policy struct {
 	Subnets bool
 }
 
-// Admits reports whether from is served. An address that is not valid stands for this process. For an address outside the private
+// Admits reports whether from is served. An address that is not valid means this process. For an address outside the private
 // networks it may wait for a name to resolve.
 func (p *Policy) Admits(from netip.Addr) bool {
 	from = from.Unmap().WithZone("")

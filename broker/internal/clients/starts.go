@@ -13,9 +13,9 @@ import (
 )
 
 // A consumer group *begins* in a topic with its first pull, pop, commit or reset. That fixes its *start* in every queue of the
-// topic, which stands in for an offset until it commits one. A queue without either was added later, and is read from its beginning.
+// topic, which replaces an offset until it commits one. A queue without either was added later, and is read from its beginning.
 
-// Choice is where a new group asks to begin.
+// Choice selects where a new group begins.
 type Choice int
 
 // The choices.
@@ -123,7 +123,7 @@ func (svc *Service) StartFor(group, topic string, queueID int32) (offset int64, 
 			svc.begin(group, topic, choice, since)
 		}
 	}
-	// Members that are set to the first message miss nothing, and a client knows where its retries begin.
+	// Members that are set to the first message miss nothing, and a client chooses where its retries begin.
 	t := svc.meta.Topics.Get(topic)
 	if choice != AtFirst && topic != message.RetryPrefix+group && t != nil && queueID >= 0 && queueID < t.ReadQueueNums {
 		if offset, ok = svc.StartOf(group, topic, queueID); ok {

@@ -22,7 +22,7 @@ import (
 // firstMarker is an empty file in storePathRootDir.
 const firstMarker = "this-host-only"
 
-// inContainer is the variable by which the image says that all its clients come from other addresses.
+// inContainer is the variable by which the image shows that all its clients come from other addresses.
 const inContainer = "RMQ_CONTAINER"
 
 // networkKeys show that other hosts are meant to take part.

@@ -28,7 +28,7 @@ var (
 
 	someBroker   = regexp.MustCompile(` -b( [A-Z]+(:PORT)?( |$)|$)`)
 	placeholders = strings.NewReplacer(
-		"-c CLUSTER", "-c DefaultCluster", "/mnt/", "", "HOST:", "127.0.0.1:",
+		"-c CLUSTER", "-c DefaultCluster", "--replay=FILE ", "--replay=friday.csv ", "/mnt/", "", "HOST:", "127.0.0.1:",
 		"-s TIME", "-s now", "=FORMAT", "=csv", "-c FILE", "-c conf/broker.conf", "-c 文件", "-c conf/broker.conf", "help COMMAND", "help health",
 	)
 )

@@ -79,7 +79,7 @@ func TestStarts(t *testing.T) {
 			p := connect(t, b)
 			p.fillQueues(0, 2)
 			p.beatFrom("G", c.from, protocol.Clustering)
-			require.EqualValues(t, []int64{byClient, byClient}, []int64{p.startIn(0), p.startIn(1)}, "the group is new")
+			require.Equal(t, []int64{byClient, byClient}, []int64{p.startIn(0), p.startIn(1)}, "the group is new")
 			c.begin(p)
 			p.fillQueues(0, 3)
 			check := func(p *peer) {

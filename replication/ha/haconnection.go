@@ -130,7 +130,7 @@ func (s *Service) serve(ctx context.Context, c *peerConn, known func()) error {
 		if err := s.o.Admit(reach.HostOf(c.conn.RemoteAddr())); err != nil {
 			s.audit(c.conn.RemoteAddr(), hello.ID, err.Error(), sharedkey.Fix)
 			c.refuse(err.Error())
-			return nil //nolint:nilerr // it is logged
+			return nil
 		}
 	}
 	peer := side{hello, h.Group}

@@ -322,7 +322,7 @@ func TestPopOthers(t *testing.T) {
 	// The last ack below must not fit the first pop, so the two need different times.
 	firstTaken, err := receive.Receipt(first[0].receipt)
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return time.Now().UnixMilli() > firstTaken }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return time.Now().UnixMilli() >= firstTaken+receive.ReceiptStep }, eventually, time.Millisecond)
 	second := p.pop(popRequest("g", "t", time.Minute, 0))
 	require.Len(t, second, 9)
 	taken, err := receive.Receipt(second[0].receipt)
@@ -464,4 +464,27 @@ func TestPopLargestValues(t *testing.T) {
 	forEver := fmt.Sprint("invisibleTime=", int64(math.MaxInt64))
 	require.Len(t, p.pop(popRequest("g", "t", 0, eventually, forEver)), 1, "it is not a dead letter")
 	require.Empty(t, p.pop(popRequest("g", "t", time.Minute, 0)))
+}
+
+// Proves that a master and its successor never share a receipt, whenever they pop.
+func TestReceiptsDifferByMaster(t *testing.T) {
+	t.Parallel()
+	s := startReplicaSet(t, "pair")
+	residues := func() map[int64]bool {
+		all := map[int64]bool{}
+		p := s.root()
+		for range 20 {
+			p.send("t", 0, "x")
+			for _, m := range p.pop(popRequest("g", "t", time.Minute, time.Second)) {
+				taken, err := receive.Receipt(m.receipt)
+				require.NoError(t, err)
+				all[taken%receive.ReceiptStep] = true
+			}
+		}
+		require.Len(t, all, 1)
+		return all
+	}
+	before := residues()
+	s.changeLeader(s.follower())
+	require.NotEqual(t, before, residues())
 }

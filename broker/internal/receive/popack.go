@@ -14,6 +14,7 @@ import (
 	"rmq/broker/pop"
 	"rmq/engine"
 	"rmq/remoting/protocol"
+	"rmq/replication/ha"
 )
 
 // errTaken answers a receipt for a message that the client no longer has.
@@ -33,6 +34,16 @@ func Receipt(extraInfo string) (taken int64, err error) {
 			"extraInfo is %.100q, use that of the message (POP_CK)", extraInfo)
 	}
 	return taken, nil
+}
+
+// ReceiptStep is the time between two receipts of one master, in ms.
+const ReceiptStep = 4
+
+// receiptTime returns the last time up to ms that this master may put into a receipt. A master that was replaced unseen has other
+// messages at the same offsets. If the two shared a receipt, its acknowledgement would end either message.
+func (svc *Service) receiptTime(ms int64) int64 {
+	masters := svc.Role().Epoch / ha.PromotionStep
+	return ms - (ms-masters)%ReceiptStep
 }
 
 // delivery is the message that a request is about.

@@ -433,7 +433,7 @@ func (p *popCall) reset() {
 	p.starts = nil
 	p.offsets = nil
 	p.counts = nil
-	p.popTime = p.s.svc.Clock().UnixMilli()
+	p.popTime = p.s.svc.receiptTime(p.s.svc.Clock().UnixMilli())
 }
 
 // repeat makes the messages ready again that the client was given under the same attempt id, in all queues. The client
@@ -620,7 +620,9 @@ func (p *popCall) again(
 		if m.Taken >= t.Now && p.count > 0 {
 			return records, true, nil
 		}
-		t.Now = max(t.Now, m.Taken+1)
+		if m.Taken >= t.Now {
+			t.Now = p.s.svc.receiptTime(m.Taken + ReceiptStep)
+		}
 
 		message.SetReconsumeTimes(rec, reconsumed(rec)+m.Times)
 		t.Offsets = append(t.Offsets, m.Offset)

@@ -239,6 +239,9 @@ func (svc *Service) checkPull(p *PullParams, h *protocol.PullHeader) (*reject.Er
 		return reject.New(protocol.ResponseNoPermission, remark), ForbidBroker
 	}
 	if no, why := svc.CheckConsumer(p, h.ConsumerGroup, h.Topic); no != nil {
+		if no.Code == protocol.ResponseTopicNotExist && svc.Leads() {
+			svc.lost.note(h.ConsumerGroup, h.Topic, h.QueueID, h.QueueOffset)
+		}
 		return no, why
 	}
 	if p.queueID < 0 || p.queueID >= p.Topic.ReadQueueNums {
@@ -742,6 +745,9 @@ func (op *PullOp) moved(group, topic []byte) bool {
 	to, ok := offsets.TakeReset(group, topic, op.queueID)
 	if !ok {
 		to, ok = offsets.TakeBound(group, topic, op.queueID, op.offset)
+	}
+	if !ok {
+		to, ok = op.ofLostTopic(group, topic)
 	}
 	if ok {
 		op.answerReset(to)

@@ -19,6 +19,7 @@ import (
 type Service struct {
 	feature.Base
 	*node.Node
+	lost    lostTopics
 	mux     *rpc.Mux
 	meta    *metadata.Service
 	clients *clients.Service

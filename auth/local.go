@@ -56,7 +56,7 @@ func (a *AnonymousAdmins) Check(right *Right, req *protocol.Command, from netip.
 	}
 	needs, err := right.Needs(nil, req)
 	harmless := err == nil && !slices.ContainsFunc(needs, Need.Changes)
-	if harmless || a.admits(from) {
+	if harmless || a.Admits(from) {
 		return nil
 	}
 	if from == Hidden {
@@ -79,8 +79,8 @@ func (a *AnonymousAdmins) Check(right *Right, req *protocol.Command, from netip.
 	}
 }
 
-// admits reports whether from is in a configured network, an address of this host, or the address of a node.
-func (a *AnonymousAdmins) admits(from netip.Addr) bool {
+// Admits reports whether from is in a configured network, an address of this host, or the address of a node.
+func (a *AnonymousAdmins) Admits(from netip.Addr) bool {
 	networks, _ := ParseNetworks(a.From) // they were reviewed
 	if from == Hidden {
 		return slices.ContainsFunc(networks, isEverywhere)

@@ -238,3 +238,20 @@ func TestGroupChanges(t *testing.T) {
 	require.Zero(t, lead.BrokerID)
 	require.EqualValues(t, 3-old-next+1, follows.BrokerID)
 }
+
+// Proves that the promotion of a slave whose master runs is a switch-over, which needs no flag and loses nothing.
+func TestPromoteSwitchesOver(t *testing.T) {
+	t.Parallel()
+	nameServer := startWitness(t)
+	s := startReplicaSet(t, "pair", "namesrvAddr="+nameServer)
+	master, slave := s.nodes[0], s.nodes[1]
+	s.root().send("T", 0, "x")
+	r, err := adminAt(t, nameServer).Promote(t.Context(), slave.Config().ClientAddr(), false)
+	require.NoError(t, err)
+	require.Equal(t, master.Config().ClientAddr(), r.Master)
+	require.Equal(t, slave.node.Store.Status().Epoch, r.Epoch)
+	require.Zero(t, r.MayLose)
+	awaitRole(t, slave, true)
+	require.False(t, master.IsMaster())
+	require.Equal(t, "x", string(s.root().await("T", 0, 0).Body))
+}

@@ -194,6 +194,7 @@ func assemble(o Options) *Broker {
 	b.tiering = add(b, tiering.New(n, b.tables, b.meta, b.clients))
 	opening.Tier = b.tiering
 	opening.Witnesses = b.register.Witnesses()
+	opening.Masters = b.register.Masters
 	opening.Backlogs = func(yield func(engine.Backlog) bool) { b.admin.Backlogs(yield) }
 	b.storage = add(b, storage.New(n, b.tables, b.meta, b.receive, opening))
 	b.admin = add(b, admin.New(n, b.mux, b.meta, b.clients, b.delay, b.pull, b.receive, b.produce, b.progress))

@@ -44,7 +44,7 @@ func (s *replicaSet) awaitRoutes(a *client.Admin) {
 }
 
 // Proves that no node of a second log with a higher epoch gets the name, also not while the first changes its leader; that
-// health lists them all; and that they register once the first is gone, until that returns.
+// health lists them all; and that they wait while the first is down, also over their own restart, until an operator forgets it.
 func TestNameBelongsToOneLog(t *testing.T) {
 	labtest.Long(t)
 	t.Parallel()
@@ -80,17 +80,33 @@ func TestNameBelongsToOneLog(t *testing.T) {
 			first.start(old)
 			first.awaitRoutes(a)
 			first.stopAll()
-			second.awaitRoutes(a)
+			for i := range second.nodes {
+				second.restart(i, "namesrvAddr="+nameServer)
+			}
+			for _, b := range second.nodes {
+				until(t, "it keeps the name free", func() bool {
+					conflict := b.register.Conflict()
+					return conflict != nil && strings.Contains(conflict[0].What, "health --forget")
+				})
+			}
+			waiting := connectAs(t, second.nodes[second.leader()], "root", "r")
+			require.Contains(t, waiting.refused(sendRequest("T", 0, "x"), protocol.ResponseServiceNotAvailable), "is kept for")
 			for i := range first.nodes {
 				first.start(i)
 			}
 			first.awaitRoutes(a)
+
+			first.stopAll()
+			for _, b := range second.nodes {
+				p := connectAs(t, b, "root", "r")
+				until(t, "it forgets", func() bool { return p.call(request(protocol.RequestForgetBroker, "broker", "broker-a")).Err() == nil })
+			}
+			second.awaitRoutes(a)
 		})
 	}
 }
 
-// Proves that a copy of a lone master takes neither its routes nor messages, where the files of both nodes are equal.
-// It finds the name server only after its start, or it would follow.
+// Proves that a copy of a lone master follows it, where the files of both nodes are equal, also without a name server.
 func TestCopyOfLoneMaster(t *testing.T) {
 	t.Parallel()
 	s := failoverPair(t, "brokerId=-1", "brokerRole=SLAVE")
@@ -106,10 +122,8 @@ func TestCopyOfLoneMaster(t *testing.T) {
 	nameServer := s.start(master).Config().NamesrvAddr[0]
 	s.awaitRoutes(adminAt(t, nameServer))
 
-	connectAs(t, s.start(other, "namesrvAddr="), "root", "r").change("namesrvAddr=" + nameServer)
-	awaitKind(t, s.nodes[other], health.TwoMasters)
-	p := connect(t, s.nodes[other])
-	require.Contains(t, p.require(p.call(sendRequest("T", 0, "x")), protocol.ResponseServiceNotAvailable), "is the master")
+	s.start(other, "namesrvAddr=")
+	until(t, "it follows", func() bool { return s.nodes[other].node.Store.Status().Client == s.nodes[master].Config().ClientAddr() })
 	connect(t, s.nodes[master]).send("T", 0, "x")
 }
 

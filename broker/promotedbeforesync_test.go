@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"fmt"
 	"path"
 	"strconv"
 	"testing"
@@ -12,11 +13,11 @@ import (
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/message"
-	"rmq/replication"
+	"rmq/remoting/protocol"
 )
 
-// Proves that a slave which is promoted while its disk has not synced the end of its log yet gives out no timed message and no
-// committed one a second time: it begins to deliver once it shows what its master had delivered there.
+// Proves that a slave is not promoted while its disk has not synced the end of its log, also not later, and that it then gives out
+// no timed message and no committed one a second time.
 func TestPromotedBeforeSync(t *testing.T) {
 	t.Parallel()
 	dir, ha := t.TempDir(), strconv.Itoa(ports(t))
@@ -37,15 +38,19 @@ func TestPromotedBeforeSync(t *testing.T) {
 	require.Equal(t, "timed", string(m.await("T", 1, 0).Body))
 	require.Eventually(t, func() bool { return slave.node.Store.Stats().Written == master.node.Store.Max() }, eventually, time.Millisecond)
 	require.NoError(t, stopBroker(master))
-	_, err := slave.node.Store.(replication.Promoter).Promote(t.Context(), true)
+	first := s.ask(request(protocol.RequestPromoteReplica, "prepare", "true"), nil)
+	clock, err := strconv.ParseInt(first.GetString("clock"), 10, 64)
 	require.NoError(t, err)
-	awaitRole(t, slave, true)
-	end := slave.node.Store.Stats().Appended
-	require.Greater(t, end, slave.node.Store.Max())
-	labtest.Never(t, 500*time.Millisecond, "something is delivered", func() bool { return slave.node.Store.Stats().Appended > end })
-
+	promote := func(deadline int64) *protocol.Command {
+		return request(protocol.RequestPromoteReplica, "acceptLoss", "true", "replaces", first.GetString("epoch"), "deadline", fmt.Sprint(deadline))
+	}
+	require.Contains(t, s.refused(promote(clock+500), protocol.ResponseSystemError), "not promoted")
 	gate.Open()
-	require.Eventually(t, func() bool { return slave.node.Store.Max() >= end && slave.node.Standstill() == nil }, eventually, time.Millisecond)
+	require.Contains(t, s.refused(promote(clock), protocol.ResponseSystemError), "after its deadline")
+	labtest.Never(t, 300*time.Millisecond, "it leads", slave.IsMaster)
+
+	s.ask(promote(clock+time.Hour.Milliseconds()), nil)
+	awaitRole(t, slave, true)
 	s.call(ended(t, sent, message.FlagCommit)) // its producer has not got the answer, or is asked
 	s.send("T", 1, "later", "TIMER_DELAY_MS", "100")
 	require.Equal(t, "later", string(s.await("T", 1, 1).Body))

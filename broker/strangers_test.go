@@ -150,7 +150,11 @@ func TestSlaveIsNoAdmin(t *testing.T) {
 	fromMaster.ask(createUser("admin"), nil)
 	fromMaster.refused(createUser("only-here"), protocol.ResponseNoPermission)
 	require.Equal(t, 1, master.Users.Table().Len())
-	fromMaster.ask(request(protocol.RequestPromoteReplica, "acceptLoss", "true"), nil)
+	promote := request(protocol.RequestPromoteReplica, "acceptLoss", "true")
+	require.Contains(t, fromMaster.refused(promote, protocol.ResponseSystemError), "is running")
+	transfer := request(protocol.RequestTransferLeader, "peer", "")
+	connectFrom(t, master, slaveHost).refused(transfer, protocol.ResponseNoPermission)
+	connectFrom(t, master, "127.0.0.1").ask(transfer, nil)
 	require.Eventually(t, master.node.LeaderAnswers, eventually, time.Millisecond)
 
 	master, _ = startPair(`innerClientAuthenticationCredentials={"accessKey":"nodes","secretKey":"s3cret"}`)

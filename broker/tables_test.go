@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path"
 	"strconv"
@@ -379,13 +380,24 @@ func TestPromotionRenewsTables(t *testing.T) {
 	t.Parallel()
 	dir, ha := t.TempDir(), strconv.Itoa(ports(t))
 	master := startBroker(t, Options{Settings: settings(t, path.Join(dir, "m"), "brokerRole=ASYNC_MASTER", "haListenPort="+ha)})
-	slave := startBroker(t, Options{Settings: settings(t, path.Join(dir, "s"), "brokerRole=SLAVE", "brokerId=1", "haMasterAddress=127.0.0.1:"+ha)})
+	var cutOff atomic.Bool
+	slave := startBroker(t, Options{
+		Settings: settings(t, path.Join(dir, "s"), "brokerRole=SLAVE", "brokerId=1", "haMasterAddress=127.0.0.1:"+ha),
+		Dial: func(ctx context.Context, addr string) (net.Conn, error) {
+			if cutOff.Load() {
+				return nil, net.ErrClosed
+			}
+			return new(net.Dialer).DialContext(ctx, "tcp", addr)
+		},
+	})
 	connect(t, master).send("T", 0, "x")
 	master.Offsets.Commit([]byte("G"), []byte("T"), 0, 5)
 	require.NoError(t, master.saveTables())
 	require.Eventually(t, func() bool { return slave.Offsets.Offsets("G", "T") != nil }, eventually, time.Millisecond)
 
+	cutOff.Store(true)
 	report, err := slave.node.Store.(replication.Promoter).Promote(t.Context(), true)
+	cutOff.Store(false)
 	require.NoError(t, err)
 	require.Eventually(t, func() bool {
 		pos, _ := slave.tables.Table(clients.OffsetsName).Begin()

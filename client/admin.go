@@ -329,18 +329,6 @@ func (a *Admin) Epochs(ctx context.Context, addr string) (*protocol.EpochEntryCa
 	return decode[protocol.EpochEntryCache](resp, err)
 }
 
-// Promote makes a slave the master of its name, in a new epoch. Without acceptLoss it refuses if acknowledged
-// messages may be lost; the error has the number of bytes.
-func (a *Admin) Promote(ctx context.Context, addr string, acceptLoss bool) (*protocol.PromoteResponse, error) {
-	h := &protocol.PromoteHeader{AcceptLoss: acceptLoss}
-	resp, err := a.call(ctx, addr, protocol.RequestPromoteReplica, h, nil)
-	if err != nil {
-		return nil, err
-	}
-	r := &protocol.PromoteResponse{}
-	return r, protocol.DecodeExt(resp, r)
-}
-
 // TransferLeader makes the leader of a group, at addr, hand over to the member peer. An empty peer selects the
 // member with the longest log.
 func (a *Admin) TransferLeader(ctx context.Context, addr, peer string) error {

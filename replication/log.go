@@ -131,6 +131,8 @@ type Status struct {
 	Refilling bool
 	// Foreign is set at a member whose log has another origin than that of its raft group. Clients must not read it.
 	Foreign bool
+	// Rival has the client address of another master for which a read-only node waits. This one must not replace it in routes.
+	Rival string
 	// Origin is the same at all nodes of one log, and differs between logs, whose epochs do not compare. "": not known.
 	Origin string
 }

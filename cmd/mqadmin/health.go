@@ -69,7 +69,7 @@ func clusterHealth(f *flags) action {
 // forgetRequest is a FORGET_BROKER for the node at addr.
 type forgetRequest struct{ addr, broker string }
 
-// forgetRequests returns one for each name server, and for each master that misses a slave.
+// forgetRequests returns one for each name server, each master that misses a slave, and each node that waits for its name.
 func forgetRequests(nodes []health.Node, which string) (all []forgetRequest) {
 	// A master does not have the external address of its slave.
 	slave := which
@@ -79,8 +79,9 @@ func forgetRequests(nodes []health.Node, which string) (all []forgetRequest) {
 		}
 	}
 	missesReplica := func(c health.Condition) bool { return c.Kind == health.ReplicaMissing }
+	waitsForName := func(c health.Condition) bool { return c.Kind == health.NameConflict }
 	for _, n := range nodes {
-		if n.Role == health.NameServer {
+		if n.Role == health.NameServer || slices.ContainsFunc(n.Conditions, waitsForName) {
 			all = append(all, forgetRequest{n.Addr, which})
 		} else if slices.ContainsFunc(n.Conditions, missesReplica) {
 			all = append(all, forgetRequest{n.Addr, slave})

@@ -244,6 +244,8 @@ type promoted struct {
 	AgeMS    int64  `json:"ageMs"`
 	MayLose  int64  `json:"mayLose"`
 	Bucket   string `json:"bucket,omitempty"`
+	From     string `json:"switchedOverFrom,omitempty"`
+	Saving   bool   `json:"saving,omitempty"`
 }
 
 func (r promoted) text(p *page) {
@@ -251,6 +253,11 @@ func (r promoted) text(p *page) {
 	p.line("#Epoch\t%d", r.Epoch)
 	p.line("#BeginsAt\t%d", r.End)
 
+	if r.From != "" {
+		p.line("#OldMaster\t%s was running: it has switched over, and is a slave now", r.From)
+		p.line("#MayLose\tnothing")
+		return
+	}
 	if r.AgeMS < 0 {
 		p.line("#OldMaster\tnever heard of")
 	} else {
@@ -266,6 +273,9 @@ func (r promoted) text(p *page) {
 	}
 	if r.Bucket != "" {
 		p.line("#Bucket\t%s", r.Bucket)
+	}
+	if r.Saving {
+		p.line("Its disk is slow: it leads once that has saved the promotion. If it ends before, promote it again.")
 	}
 	p.line("Stop the old master, or start it as a slave: until it hears of the new epoch both take messages.")
 }
@@ -293,11 +303,17 @@ func masterBeside(ctx context.Context, t *tool, addr string) string {
 func promote(f *flags) action {
 	addr := f.needAddress("broker-addr", "`host:port` of the slave")
 	loss := f.flag("accept-loss", "f", "promote even if acknowledged messages may be lost")
-	return func(ctx context.Context, t *tool) (any, error) {
+	incomplete := f.flag("accept-incomplete", "", "also promote a slave that is still being filled, and lose all that it lacks")
+	return func(ctx context.Context, t *tool) (_ any, err error) {
 		if master := masterBeside(ctx, t, *addr); master != "" {
-			return nil, witness.MasterRuns(master)
+			return nil, witness.RunningMaster(master)
 		}
-		r, err := t.admin.Promote(ctx, *addr, *loss)
+		var r *protocol.PromoteResponse
+		if *incomplete {
+			r, err = t.admin.PromoteIncomplete(ctx, *addr)
+		} else {
+			r, err = t.admin.Promote(ctx, *addr, *loss)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -309,6 +325,8 @@ func promote(f *flags) action {
 			AgeMS:    r.AgeMS,
 			MayLose:  r.MayLose,
 			Bucket:   r.Bucket,
+			From:     r.Master,
+			Saving:   r.Saving,
 		}, nil
 	}
 }

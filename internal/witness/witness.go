@@ -39,10 +39,12 @@ func (i *Info) Addresses() []string {
 // FoundingPrefix begins the number of the ticket that gives an empty node the right to begin the log of a broker name.
 const FoundingPrefix = "found:"
 
-// MasterRuns returns the rejection of a promotion beside the master at addr.
-func MasterRuns(addr string) error {
-	return fmt.Errorf("not promoted: the master %s is running, and the messages that it has acknowledged alone would be lost: "+
-		"restore the link to it, or stop it first", addr)
+// RunningMaster rejects a promotion beside the master that clients reach at this address.
+type RunningMaster string
+
+func (m RunningMaster) Error() string {
+	return fmt.Sprintf("not promoted: the master %s is running, and the messages that it has acknowledged alone would be lost: "+
+		"switch over with mqadmin electMaster, or stop it first", string(m))
 }
 
 // Client is a node's access to the witnesses. Calls end with their context.

@@ -3,6 +3,15 @@ package protocol
 // PromoteHeader is the header of PROMOTE_REPLICA, which makes a slave the master of its name. Ours.
 type PromoteHeader struct {
 	AcceptLoss bool `ext:"acceptLoss"` // even if acked messages may be lost
+	// AcceptIncomplete also promotes a slave that has not had the whole log since it was empty.
+	AcceptIncomplete bool `ext:"acceptIncomplete"`
+
+	// A tool sends two requests, so that one which arrives late has no effect. The first has Prepare, and gets the node's newest
+	// epoch and its clock. The second names that epoch, and a deadline on that clock in Unix milliseconds. Releases up to 1.0 act
+	// on the first.
+	Prepare  bool  `ext:"prepare"`
+	Replaces int64 `ext:"replaces"`
+	Deadline int64 `ext:"deadline"`
 }
 
 // PromoteResponse reports a promotion.
@@ -15,6 +24,14 @@ type PromoteResponse struct {
 
 	// Bucket is a remark for the operator if the bucket has, or may have, messages that the new master lacks.
 	Bucket string `ext:"bucket"`
+	// Saving is set if the node leads only once its disk has saved the promotion.
+	Saving bool `ext:"saving"`
+
+	// Clock is set in the response to [PromoteHeader.Prepare], beside the newest Epoch.
+	Clock int64 `ext:"clock"`
+	// Master is the address of a master that runs, and can switch over to the node with the id Peer. The node was not promoted.
+	Master string `ext:"master"`
+	Peer   string `ext:"peer"`
 }
 
 // ConfigHeader is the header of GET_BROKER_CONFIG and GET_NAMESRV_CONFIG. Apache's have none.

@@ -17,7 +17,7 @@
 //
 //	service options                    the API; start and stop
 //	roles saves                        steps of internal/role, which decides the role; what they save
-//	startwait greeting                 a master that has just started; its look at the other nodes
+//	startwait lookout greeting         a master that has just started; its search for another; asking a node who it is
 //	switchover stop                    a planned change of the master; leaving one node alone at a stop
 //	promote lease                      promotion, and what it may lose; the proof that it loses nothing
 //	watch witnesses waiting            automatic failover: timeouts; polls and claims; its state for operators

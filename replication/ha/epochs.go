@@ -204,6 +204,10 @@ type record struct {
 	Paired bool `json:"paired,omitempty"`
 	// Successor is the id of the slave for which this master has stepped down, until it follows.
 	Successor string `json:"successor,omitempty"`
+	// CompleteAt marks the position at which a slave that was empty has all that its master had.
+	CompleteAt int64 `json:"completeAt,omitempty"`
+	// Places are the last two at which this directory has led, the newest last.
+	Places []addressPair `json:"places,omitempty"`
 	// Seq counts the saves, so that the newer of the file and its copy is known. Earlier releases drop it.
 	Seq int64 `json:"seq,omitempty"`
 }

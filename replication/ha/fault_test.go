@@ -431,7 +431,7 @@ func TestOldDirectories(t *testing.T) {
 	s := slave(t, m, "a:1", nil)
 	require.NoError(t, x.send(m, 50))
 	caughtUp(t, m, s)
-	_, err := s.s.Promote(t.Context(), true)
+	_, err := s.promoteUnseen()
 	require.NoError(t, err)
 	require.NoError(t, x.send(s, 50))
 	eventually(t, func() bool { return m.s.Role() == replication.Follower }, "demoted")

@@ -203,6 +203,9 @@ func (s *Service) askPeer(ctx context.Context, addr string, pos int64, n int, re
 	cancel()
 	me := s.identity()
 	me.Users, _ = s.users(now)
+	if n == 0 {
+		me.Listen = s.o.Advertise
+	}
 	h := c.header(FrameFetch)
 	h.Pos, h.End = pos, pos+int64(n)
 	if err := c.writeJSONWith(h, me); err != nil {
@@ -279,7 +282,7 @@ func (s *Service) serveFetch(c *peerConn, h Header, peer side) error {
 		return err
 	}
 	if s.isOpen() {
-		s.describeOpen(&me)
+		s.lookout.respond(c, &peer, &me)
 	}
 	if err := c.writeJSON(FrameWelcome, Welcome{Hello: me, Do: StepNone}); err != nil {
 		return err

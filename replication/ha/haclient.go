@@ -309,6 +309,11 @@ func (s *Service) adopt(ctx context.Context, c *peerConn, w Welcome, group uint6
 	}
 	rec.Successor = ""
 	rec.Group = group
+	// A log that is empty, or is about to be, is complete where the master's ends now.
+	rec.CompleteAt = min(rec.CompleteAt, w.Pos)
+	if end < s.rec.CompleteAt || end == s.Min() || w.Do == StepRestart {
+		rec.CompleteAt = w.End
+	}
 	rec.Mode = w.Mode
 	rec.Heard = max(rec.Heard, w.Epochs.Last())
 	if m, err := replication.ParseMode(w.Mode); err == nil {
@@ -352,6 +357,9 @@ func (s *Service) adopt(ctx context.Context, c *peerConn, w Welcome, group uint6
 		}
 		rec.Epochs = rec.Epochs.upTo(w.Pos)
 	case StepRestart:
+		if err := s.saveCompleteAt(w.End); err != nil {
+			return err
+		}
 		s.o.Logger.Warn("the master no longer has the messages that come next here: "+
 			"this slave empties its log and resumes from the master's oldest",
 			"ends", end, "begins", w.Pos, "master", w.ID)
@@ -372,6 +380,15 @@ func (s *Service) adopt(ctx context.Context, c *peerConn, w Welcome, group uint6
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.transfer.group.Store(group)
+	return s.saveLocked(rec)
+}
+
+// saveCompleteAt saves that this slave is incomplete until its log has reached end.
+func (s *Service) saveCompleteAt(end int64) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	rec := s.rec
+	rec.CompleteAt = end
 	return s.saveLocked(rec)
 }
 
@@ -409,6 +426,7 @@ type HAClient struct {
 
 	unacked int          // log bytes taken since the last ack of them; only the reading goroutine uses it
 	ackedAt int64        // the time of that ack, on the clock of hops
+	aimedAt time.Time    // when the master had record.CompleteAt as its end
 	meta    atomic.Int64 // number of the newest document that was taken
 }
 
@@ -422,6 +440,7 @@ func (s *Service) stream(ctx context.Context, c *peerConn, w Welcome) error {
 		epochs:  w.Epochs,
 		durable: w.Durable,
 		ackedAt: -int64(writeAckGap),
+		aimedAt: time.Now(),
 	}
 	c.limit = FrameMeta.maxBody()
 
@@ -570,7 +589,13 @@ func (hc *HAClient) apply(ctx context.Context, h Header, body []byte) error {
 			err = s.saveLocked(rec)
 		}
 	}
+	reaches := h.Pos < s.rec.CompleteAt && h.Pos+int64(len(body)) >= s.rec.CompleteAt
 	s.mu.Unlock()
+	// A fill that has taken long has left this slave far behind again.
+	if err == nil && reaches && now.Sub(hc.aimedAt) > s.o.InSyncTime {
+		hc.aimedAt = now
+		err = s.saveCompleteAt(h.End)
+	}
 	if err != nil {
 		return err
 	}
@@ -739,6 +764,7 @@ func (s *Service) announceTo(ctx context.Context, addr string) error {
 	if err == nil && h.Type == FrameRefuse {
 		if s.logged.Due(string(body)) {
 			s.o.Logger.Warn("the former master refuses to follow", "addr", addr, "why", string(body))
+			return errors.Join(net.ErrClosed, s.lookout.survey(ctx, pollPeriod))
 		}
 		return net.ErrClosed
 	}

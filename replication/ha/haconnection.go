@@ -210,6 +210,9 @@ func (s *Service) meet(ctx context.Context, c *peerConn, h Header, peer side) er
 	}
 	switch {
 	case got.Refuse != "": // below
+	case got.Demote && is != replication.Follower && !c.mayReplace():
+		got = refuse("stop that broker; or, to let it take over, name its host in anonymousAdminFrom here",
+			"%s has a newer epoch, but its host may not change the master %s", peer.ID, me.ID)
 	// The peer has a newer leader than this node.
 	case got.Demote && is != replication.Follower:
 		newer := role.Master{Epoch: peer.Epochs.Last(), Listen: peer.Leader, Client: peer.LeaderClient}
@@ -239,6 +242,8 @@ func (s *Service) meet(ctx context.Context, c *peerConn, h Header, peer side) er
 		}
 		w.Do = StepRedirect
 		return c.writeJSON(FrameWelcome, w)
+	case is == replication.ReadOnly && s.lookout.rival.Load() != nil:
+		got = refuse("see the health of that broker", "%s waits for another master", me.ID)
 	case got.Ahead && is == replication.Leader:
 		got = refuse(aheadFix(me, peer),
 			"%s holds the log up to %d, %s, its master in the same epoch %d, up to %d: "+

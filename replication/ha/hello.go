@@ -36,6 +36,9 @@ type Hello struct {
 	Pair *failover.Hello `json:"pair,omitempty"`
 	// Successor is the id of the slave for which this node has stepped down.
 	Successor string `json:"successor,omitempty"`
+	// In the response to a greeting: its disk hangs or has failed; the node that greets may not replace it.
+	Stalled bool `json:"stalled,omitempty"`
+	Stays   bool `json:"stays,omitempty"`
 }
 
 // Welcome is the answer.

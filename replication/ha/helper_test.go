@@ -8,6 +8,7 @@ import (
 	"net"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -40,6 +41,7 @@ type node struct {
 	onDisk bool // instead
 	log    *labtest.Text
 	s      *Service
+	cutOff atomic.Bool // its dials fail
 
 	mu    sync.Mutex
 	roles []replication.Status
@@ -98,10 +100,26 @@ func (n *node) open() *node {
 	if n.wrap != nil {
 		n.o.Engine.FS = n.wrap(n.heap)
 	}
-	s, err := Open(context.Background(), n.o)
+	o := n.o
+	o.EnsureDefaults()
+	dial := o.Dial
+	o.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+		if n.cutOff.Load() {
+			return nil, net.ErrClosed
+		}
+		return dial(ctx, addr)
+	}
+	s, err := Open(context.Background(), o)
 	require.NoError(n.t, err)
 	n.s = s
 	return n
+}
+
+// promoteUnseen promotes the node at a moment at which it reaches no other, so that its master may run.
+func (n *node) promoteUnseen() (replication.PromoteReport, error) {
+	n.cutOff.Store(true)
+	defer n.cutOff.Store(false)
+	return n.s.Promote(n.t.Context(), true)
 }
 
 func (n *node) close() {

@@ -64,6 +64,10 @@ type Options struct {
 	Witnesses       witness.Client // nil: only a release lets a partner continue
 	Host            string         // the boot id of this machine; "": not known
 
+	// Masters returns the client addresses that name servers list as the master, and whether any has responded. It may be nil.
+	Masters func(ctx context.Context) (addrs []string, responded bool)
+	// MayReplace reports whether a node at an address may replace this master without Keys. nil: any may.
+	MayReplace func(from netip.Addr) bool
 	// Admit returns an error for an address that is not served without Keys. nil: all are.
 	Admit func(from netip.Addr) error
 	// Keys prove that nodes belong together; nil: any node is believed. Apache's nodes cannot prove it: see StockPeers.

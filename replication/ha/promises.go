@@ -127,19 +127,6 @@ func (s *Service) noteFailedDisk() {
 	}
 }
 
-// provesLossLocked reports whether a meeting is the first evidence that this log has lost acknowledged messages.
-func (s *Service) provesLossLocked(got outcome) bool {
-	return got.Ahead && !s.rec.Lost && (s.mode == replication.Sync || s.o.Failover)
-}
-
-// saveLostLocked saves that this node must not lead before it has fetched the end of its log from the slave id.
-func (s *Service) saveLostLocked(id string) error {
-	rec := s.rec
-	rec.Lost = true
-	rec.Replicas = []string{id}
-	return s.saveLocked(rec)
-}
-
 // mustHear returns how many of Replicas must report so that at least one of them has every acknowledged message: one
 // more than an acknowledgement can have left out.
 func (r *record) mustHear(configured int) int {

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
+	"rmq/internal/lab/labtest"
 	"rmq/internal/vfs"
 	"rmq/internal/vfs/vfstest"
 	"rmq/replication"
@@ -144,7 +145,7 @@ func TestModeOutlivesRestarts(t *testing.T) {
 			x := newSender(15)
 			require.NoError(t, x.send(a, 5))
 			caughtUp(t, a, b)
-			_, err := b.s.Promote(t.Context(), true)
+			_, err := b.promoteUnseen()
 			require.NoError(t, err)
 			eventually(t, func() bool { return a.s.Role() == replication.Follower }, "a follows")
 			b.close()
@@ -159,7 +160,7 @@ func TestModeOutlivesRestarts(t *testing.T) {
 				a.close()
 				a.open()
 			}
-			_, err = a.s.Promote(t.Context(), true)
+			_, err = a.promoteUnseen()
 			require.NoError(t, err)
 			if again == "as the master" || again == "both" {
 				a.close()
@@ -186,7 +187,7 @@ func TestSyncMasterFollowsAsyncOne(t *testing.T) {
 	a := master(t, syncMode)
 	b := slave(t, a, "a:1", nil)
 	inSync(t, a, 1)
-	_, err := b.s.Promote(t.Context(), true)
+	_, err := b.promoteUnseen()
 	require.NoError(t, err)
 	b.close()
 	b.o.Slave, b.o.Mode = false, replication.Async // brokerRole=ASYNC_MASTER
@@ -215,7 +216,7 @@ func TestPromotedBeforeFirstSync(t *testing.T) {
 			return new(net.Dialer).DialContext(ctx, "tcp", addr)
 		}
 	})
-	_, err := b.s.Promote(t.Context(), true)
+	_, err := b.s.Obey(t.Context(), Order{AcceptIncomplete: true})
 	require.NoError(t, err)
 	promoted.Store(true)
 	eventually(t, func() bool { return a.s.Role() == replication.Follower }, "a follows")
@@ -224,8 +225,8 @@ func TestPromotedBeforeFirstSync(t *testing.T) {
 	caughtUp(t, b, a)
 }
 
-// Proves that a slave which is promoted while its disk hangs leads all the same, and that it waits for its former master if it loses
-// power before its disk has what both had acked.
+// Proves that a promotion which has failed on a hanging disk does not happen later, and that one which succeeds has all that both
+// nodes had acked on its disk.
 func TestPowerCutAfterPromotion(t *testing.T) {
 	m := master(t, syncMode)
 	gate := vfstest.NewGate()
@@ -248,17 +249,19 @@ func TestPowerCutAfterPromotion(t *testing.T) {
 		disk.Add(vfstest.Rule{Op: vfs.OpSync, Match: "*/" + dir + "/*", Stall: gate})
 	}
 	m.kill(0)
-	_, err := s.s.Promote(t.Context(), true)
-	require.NoError(t, err)
-	require.Equal(t, replication.Leader, s.s.Role())
-	cut := s.heap.CrashImage(5)
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	_, err := s.s.Promote(ctx, true)
+	require.ErrorContains(t, err, "not promoted")
 	gate.Open()
-	s.close()
-	s.heap, s.wrap, s.o.Rebooted = cut, nil, true
-	waits(t, s)
-	m.open()
+	labtest.Never(t, 300*time.Millisecond, "it leads", func() bool { return s.s.Role() == replication.Leader })
+
+	_, err = s.s.Promote(t.Context(), true)
+	require.NoError(t, err)
+	s.kill(5)
+	s.wrap, s.o.Rebooted = nil, true
+	s.open()
 	eventually(t, func() bool { return s.s.Role() == replication.Leader }, "leads")
-	caughtUp(t, s, m)
 	x.audit(s)
 }
 
@@ -329,7 +332,7 @@ func TestFormerMasterHearsAfterRestart(t *testing.T) {
 	b := slave(t, a, "a:1", slow)
 	require.NoError(t, newSender(15).send(a, 5))
 	caughtUp(t, a, b)
-	_, err := b.s.Promote(t.Context(), true)
+	_, err := b.promoteUnseen()
 	require.NoError(t, err)
 	eventually(t, func() bool { return a.s.Role() == replication.Follower && len(b.s.transfer.peers()) == 1 }, "a follows")
 	b.kill(0)

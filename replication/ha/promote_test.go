@@ -451,7 +451,7 @@ func TestDemotedWhileWriting(t *testing.T) {
 	late := make(chan error, 1)
 	go func() { late <- newSender(17).one(context.Background(), m) }()
 	eventually(t, func() bool { return m.s.Appended() > m.s.Written() }, "the disk hangs")
-	_, err := s.s.Promote(t.Context(), true)
+	_, err := s.promoteUnseen()
 	require.NoError(t, err)
 	eventually(t, func() bool { return m.s.Role() == replication.Follower }, "it has heard of the new master")
 	labtest.Never(t, 200*time.Millisecond, "it follows before it knows its own log", func() bool { return len(s.s.transfer.peers()) > 0 })

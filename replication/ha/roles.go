@@ -2,6 +2,7 @@ package ha
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -77,10 +78,14 @@ func (s *Service) stepLocked(at *occasion, e role.Event) error {
 			done.Err = s.perform(at, actions[i])
 		}
 		s.publish(m.State())
-		if !m.Busy() {
+		switch {
+		case m.Busy():
+			e = done
+		case errors.Is(err, role.ErrRival):
+			return nil // the status has the reason
+		default:
 			return err
 		}
-		e = done
 	}
 }
 
@@ -96,7 +101,12 @@ func (s *Service) observe() role.Observation {
 		Loading:  !s.isReady(),
 		Fitness:  s.fitness(),
 	}
-	o.Overdue, o.Silent = s.roles.watch.verdicts(s.state())
+	st := s.state()
+	o.Overdue, o.Silent = s.roles.watch.verdicts(st)
+	o.Rival = s.lookout.rival.Load() != nil || st.Rules && st.Phase == failover.Waiting && s.objection() != nil
+	// With automatic failover a node that has met no other may be the first of its name.
+	unmet := s.rec.Group == 0 && o.Disk.End == 0 && !s.mStock && (!st.Rules || o.Disk.Heard > 0)
+	o.Incomplete = st.Follows() && (o.Disk.End < s.rec.CompleteAt || unmet)
 	return o
 }
 
@@ -139,6 +149,11 @@ func (s *Service) publish(now role.State) {
 	}
 
 	s.wait.reset()
+	if now.Phase == failover.Starting {
+		run.Wake(s.witnesses.wake)
+	} else {
+		s.lookout.rival.Store(nil)
+	}
 	if now.Rules {
 		s.changed()
 		s.wakeHeartbeats()
@@ -188,7 +203,9 @@ func (s *Service) perform(at *occasion, action role.Action) error {
 		return s.Flush(s.running)
 	case role.CheckLoss:
 		s.freeze(at)
-		return s.checkLoss(at.promotion)
+		return at.promotion.check()
+	case role.Confirm:
+		return at.promotion.confirm(a.Save)
 	case role.SaveLead:
 		return s.saveLead(at, a)
 	case role.SavePartner:

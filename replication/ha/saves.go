@@ -2,6 +2,7 @@ package ha
 
 import (
 	"cmp"
+	"slices"
 
 	"rmq/engine"
 	"rmq/replication"
@@ -18,7 +19,6 @@ func (s *Service) past() role.Past {
 		Leader:     rec.Role == roleLeader,
 		Reassigned: rec.Asked != "" && rec.Asked != s.o.asked() || rec.Epochs.newest().By != s.o.ID,
 		WasSlave:   rec.Asked == "slave" || rec.Asked == "" && rec.Leader != "",
-		HadSlaves:  len(rec.Slaves) > 0,
 	}
 }
 
@@ -77,7 +77,7 @@ func (s *Service) saveLead(at *occasion, a role.SaveLead) error {
 			if follows {
 				rec.Former = s.master
 			}
-			s.addEpoch(rec, follows, at.promotion.report.MayLose == 0)
+			s.addEpoch(rec, a.Replaces, at.promotion.report.MayLose == 0)
 		}
 		if follows || a.Rules {
 			rec.lead()
@@ -154,6 +154,10 @@ func (s *Service) addEpoch(rec *record, promoted, lossless bool) {
 	rec.Group = cmp.Or(rec.Group, newGroup())
 	end := s.Appended()
 	rec.Peers = s.peersUntil(end)
+	rec.CompleteAt = 0
+	here := addressPair{s.o.Advertise, s.o.Client}
+	before := slices.DeleteFunc(slices.Clone(rec.Places), func(p addressPair) bool { return p == here })
+	rec.Places = append(before[max(0, len(before)-1):], here)
 	rec.Lease = false
 	rec.Lost = false
 	rec.Mode = s.mode.String()

@@ -40,6 +40,7 @@ type Service struct {
 	node        string // the random id for automatic failover
 	roles       roles
 	witnesses   witnesses
+	lookout     lookout
 	wait        waiting
 	holdOff     holdOff
 	stockPeers  []netip.Prefix
@@ -61,6 +62,7 @@ type Service struct {
 	// applying is held to change the log of a node that does not lead.
 	applying sync.Mutex
 	epochs   atomic.Pointer[Epochs]
+	heard    atomic.Int64 // see NewestEpoch
 	// saving is the result of roleLocked while the epoch file is saved, and otherwise nil.
 	saving atomic.Pointer[replication.Status]
 
@@ -140,6 +142,8 @@ func Open(ctx context.Context, o Options) (*Service, error) {
 		compared:    map[string]bool{},
 		docs:        docs{newest: map[string]document{}},
 	}
+	s.witnesses.s = s
+	s.lookout.s = s
 	s.SetSlaveTimeout(o.SlaveTimeout)
 	s.stockPeers, _ = parsePeers(o.StockPeers) // Validate has seen it
 	s.guests.Node = s.admits
@@ -156,6 +160,7 @@ func Open(ctx context.Context, o Options) (*Service, error) {
 	rec.addEarlierSlaves()
 	s.rec = rec
 	s.epochs.Store(&rec.Epochs)
+	s.heard.Store(max(rec.Heard, rec.Epochs.Last()))
 
 	s.node = cmp.Or(rec.Node, rand.Text())
 	config := role.Config{Failover: o.Failover, Slave: o.Slave, Symmetric: o.Symmetric, Learner: o.Learner, EpochStep: PromotionStep}
@@ -192,7 +197,7 @@ func Open(ctx context.Context, o Options) (*Service, error) {
 	s.group.Go("events", s.reportRoles)
 	s.group.Go("client", s.follow)
 	s.group.Go("supervisor", s.supervise)
-	s.group.Go("witnesses", s.poll)
+	s.group.Go("witnesses", s.witnesses.poll)
 	s.group.Go("announcer", s.announce)
 	if s.state().Phase == failover.Starting {
 		s.group.Go("start-up wait", s.limitStartWait)
@@ -276,6 +281,7 @@ func (s *Service) saveLocked(rec record) error {
 	s.doubtful = false
 	s.rec = rec
 	s.epochs.Store(&rec.Epochs)
+	s.heard.Store(max(rec.Heard, rec.Epochs.Last()))
 	return nil
 }
 
@@ -467,6 +473,10 @@ func (s *Service) roleLocked() replication.Status {
 	}
 	if s.state().Rules {
 		st.Mode = replication.SyncFailover
+	}
+	if r := s.lookout.rival.Load(); r != nil && st.Role == replication.ReadOnly {
+		st.Why = r.why
+		st.Rival = r.client
 	}
 	s.describeWait(&st)
 	return st

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"rmq/internal/run"
+	"rmq/replication"
 	"rmq/replication/ha/internal/failover"
 	"rmq/replication/ha/internal/role"
 )
@@ -36,6 +37,7 @@ func newHoldOff() holdOff {
 func (s *Service) begin(ctx context.Context, follower bool) error {
 	s.mu.Lock()
 	start := role.Start{Past: s.past()}
+	hadSlaves := len(s.rec.Slaves) > 0
 	if follower {
 		// Only a master keeps epochs that begin after its log's end: its slaves may have their bytes.
 		s.rec.Epochs = s.rec.Epochs.upTo(s.Appended())
@@ -51,18 +53,26 @@ func (s *Service) begin(ctx context.Context, follower bool) error {
 	s.epochs.Store(new(s.rec.Epochs))
 	s.mu.Unlock()
 
-	var err error
-	if !follower {
-		if start.Newer, err = s.greetAtStart(ctx); err != nil {
-			return err
-		}
+	s.explainStart(follower, hadSlaves)
+	err := s.step(start)
+	if err == nil {
+		err = s.lookout.survey(ctx, s.o.HoldOff)
 	}
-	s.explainStart(follower, start.Past.HadSlaves)
-	err = s.step(start)
-	if s.state().Phase != failover.Starting || !start.Past.HadSlaves {
+	if err == nil && !hadSlaves {
+		err = s.step(role.Waited{})
+	}
+	if s.state().Phase != failover.Starting || !hadSlaves {
 		s.holdOff.end()
 	}
 	return err
+}
+
+// ownSide describes the log of a master for [decide].
+func (s *Service) ownSide() side {
+	me := side{Hello: s.identity(), Group: s.recordedGroup()}
+	me.Min = s.Min()
+	me.End = s.Written()
+	return me
 }
 
 // explainStart logs a role that differs from the configuration, and sets the reason for a wait.
@@ -134,8 +144,7 @@ func (s *Service) reportAndWait(ctx context.Context, peer side) error {
 	return s.awaitStart(ctx)
 }
 
-// checkEnd keeps a starting master read-only if peer has more of its log. A new epoch would truncate the peer, and the
-// greeting at the start finds only the slaves that a name server lists.
+// checkEnd keeps a starting master read-only if peer has more of its log. A new epoch would truncate the peer.
 func (s *Service) checkEnd(peer side) error {
 	s.roles.mu.Lock() // the wait does not end meanwhile
 	defer s.roles.mu.Unlock()
@@ -145,10 +154,13 @@ func (s *Service) checkEnd(peer side) error {
 	me := s.ownSide()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.provesLossLocked(decide(me, peer)) {
+	if !decide(me, peer).Ahead || s.rec.Lost || s.mode != replication.Sync && !s.o.Failover {
 		return nil
 	}
-	if err := s.saveLostLocked(peer.ID); err != nil {
+	rec := s.rec
+	rec.Lost = true
+	rec.Replicas = []string{peer.ID}
+	if err := s.saveLocked(rec); err != nil {
 		return err
 	}
 	s.explainLostLocked()

@@ -70,6 +70,6 @@ func (s *Service) isPartnerAt(ctx context.Context) bool {
 	s.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, s.o.HoldOff)
 	defer cancel()
-	g, err := s.greet(ctx, addr)
+	g, err := s.lookout.greet(ctx, addr)
 	return err == nil && g.Pair != nil && g.Pair.Partner == s.node
 }

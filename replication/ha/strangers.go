@@ -6,6 +6,8 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+
+	"rmq/internal/reach"
 )
 
 // Without keys the log has the passwords of users in plain text. So once there are users, a peer that proves no key is
@@ -131,4 +133,10 @@ func (s *Service) noteHost(ctx context.Context, c *peerConn) {
 func (s *Service) met(ctx context.Context, c *peerConn, id string) {
 	c.peer.Store(&id)
 	s.noteHost(ctx, c)
+}
+
+// mayReplace reports whether this node, as a master, gives way to a newer epoch at the other end of c.
+func (c *peerConn) mayReplace() bool {
+	may := c.s.o.MayReplace
+	return may == nil || c.keyed || may(reach.HostOf(c.conn.RemoteAddr()))
 }

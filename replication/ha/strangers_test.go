@@ -103,7 +103,7 @@ func TestUsersComeLater(t *testing.T) {
 	s.users.Store("digest")
 	eventually(t, func() bool { return containsLog(m.node, "passwords of all users") }, "the master warns")
 
-	_, err := s.s.Promote(t.Context(), true)
+	_, err := s.promoteUnseen()
 	require.NoError(t, err)
 	require.NoError(t, newSender(2).send(s.node, 3))
 	caughtUp(t, s.node, m.node)

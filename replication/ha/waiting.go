@@ -95,8 +95,8 @@ func (s *Service) betterChoice() error {
 
 // objection returns the reason why this node must not lead on its own, or nil.
 func (s *Service) objection() error {
-	if master := s.runningMaster(); master != "" {
-		return witness.MasterRuns(master)
+	if master := s.witnesses.runningMaster(); master != "" {
+		return witness.RunningMaster(master)
 	}
 	return s.betterChoice()
 }
@@ -118,7 +118,7 @@ func (s *Service) describeWait(st *replication.Status) {
 
 // whyWaiting offers a promotion only if a name server responds, and has no running master. The caller holds mu.
 func (s *Service) whyWaiting() string {
-	switch master, better := s.runningMaster(), s.betterChoice(); {
+	switch master, better := s.witnesses.runningMaster(), s.betterChoice(); {
 	case s.closed:
 		return s.why
 	case s.fitness().Has(role.Stalled | role.Full):

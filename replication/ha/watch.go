@@ -52,7 +52,11 @@ func (s *Service) tickPeriod() time.Duration {
 
 // supervise sends the machine its ticks while the rules apply.
 func (s *Service) supervise(ctx context.Context) error {
-	for s.awaitRules(ctx, s.wakeWatch) {
+	for ctx.Err() == nil {
+		if !s.state().Rules {
+			run.Sleep(ctx, time.Hour, s.wakeWatch)
+			continue
+		}
 		s.judgeDisk()
 		run.Sleep(ctx, s.tickPeriod(), nil)
 		s.roles.mu.Lock()
@@ -63,17 +67,6 @@ func (s *Service) supervise(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// awaitRules waits until the rules apply, and returns false if ctx has ended.
-func (s *Service) awaitRules(ctx context.Context, wake <-chan struct{}) bool {
-	for !s.state().Rules && ctx.Err() == nil {
-		select {
-		case <-wake:
-		case <-ctx.Done():
-		}
-	}
-	return ctx.Err() == nil
 }
 
 // judgeDisk updates the fitness. A disk that cannot write what was appended is stalled, because no slave can get that.

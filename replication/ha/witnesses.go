@@ -27,8 +27,9 @@ const (
 	foundWait = 3 * pollPeriod
 )
 
-// witnesses is the state of the polls.
+// witnesses polls the name servers, and claims tickets there.
 type witnesses struct {
+	s      *Service
 	polled atomic.Pointer[[]witness.Info] // nil before the first poll
 	wake   chan struct{}
 
@@ -54,44 +55,50 @@ func (w *witnesses) of(t witness.Ticket) (witness.Info, bool) {
 	return witness.Info{Addr: t.Witness}, false
 }
 
-// poll asks the witnesses for their run ids while the rules apply.
-func (s *Service) poll(ctx context.Context) error {
-	for s.awaitRules(ctx, s.witnesses.wake) {
-		s.pollOnce(ctx)
-		s.reviewFounding(ctx)
-		period := pollPeriod
-		switch s.state().Phase {
-		case failover.Waiting:
-			period /= 5 // the node looks for the address of another
-		case failover.Alone:
-			s.greetAlone(ctx)
-		default:
+// poll asks the witnesses for their run ids while the rules apply, and repeats the survey of a master that needs it.
+func (w *witnesses) poll(ctx context.Context) error {
+	s := w.s
+	for ctx.Err() == nil {
+		period := time.Hour
+		if s.state().Rules {
+			w.pollOnce(ctx)
+			w.reviewFounding(ctx)
+			period = pollPeriod
 		}
-		run.Sleep(ctx, period, s.witnesses.wake)
+		if st := s.state(); st.Rules && st.Phase == failover.Alone || s.lookout.rival.Load() != nil {
+			if err := s.lookout.survey(ctx, pollPeriod); err != nil && s.running.Err() == nil && s.logged.Due("survey") {
+				s.o.Logger.Error("epoch file cannot be saved", "err", err)
+			}
+		}
+		if st := s.state(); st.Rules && st.Phase == failover.Waiting || s.lookout.rival.Load() != nil {
+			period = pollPeriod / 5 // the node looks for another
+		}
+		run.Sleep(ctx, period, w.wake)
 	}
 	return nil
 }
 
-func (s *Service) pollOnce(ctx context.Context) {
+func (w *witnesses) pollOnce(ctx context.Context) {
+	s := w.s
 	var all []witness.Info
-	if w := s.o.Witnesses; w != nil {
+	if s.o.Witnesses != nil {
 		soon, cancel := context.WithTimeout(ctx, pollPeriod)
 		defer cancel()
-		all = w.Poll(soon)
+		all = s.o.Witnesses.Poll(soon)
 	}
-	master := s.runningMaster()
-	count := len(s.witnesses.list())
-	s.witnesses.polled.Store(&all)
-	if s.state().Phase == failover.Waiting && (master != s.runningMaster() || count != len(all)) {
+	master := w.runningMaster()
+	count := len(w.list())
+	w.polled.Store(&all)
+	if s.state().Phase == failover.Waiting && (master != w.runningMaster() || count != len(all)) {
 		s.changed() // the reason for the wait is another one
 	}
 }
 
 // runningMaster returns the client address of another node that a witness has as the master, or "".
-func (s *Service) runningMaster() string {
-	for _, w := range s.witnesses.list() {
-		if w.Master != "" && w.Master != s.o.Client {
-			return w.Master
+func (w *witnesses) runningMaster() string {
+	for _, info := range w.list() {
+		if info.Master != "" && info.Master != w.s.o.Client {
+			return info.Master
 		}
 	}
 	return ""
@@ -99,16 +106,15 @@ func (s *Service) runningMaster() string {
 
 // reviewFounding claims the founding ticket of this broker name, which each run of a witness grants once. An empty node that
 // gets it everywhere begins the log. A node with a log claims it too, so that no emptied node gets it.
-func (s *Service) reviewFounding(ctx context.Context) {
-	w := &s.witnesses
-	// In one order at all nodes, so that two of them cannot share the witnesses between them.
-	all := slices.SortedFunc(slices.Values(w.list()), func(a, b witness.Info) int { return strings.Compare(a.Run, b.Run) })
+func (w *witnesses) reviewFounding(ctx context.Context) {
+	s := w.s
+	all := w.byRun()
 	if s.Appended() > 0 || s.state().Phase != failover.Waiting {
 		var marked []string
 		for _, info := range all {
 			if slices.Contains(w.marked, info.Run) {
 				marked = append(marked, info.Run)
-			} else if _, err := s.claimFounding(ctx, info); err == nil {
+			} else if _, err := w.claimOnce(ctx, info, "", s.incarnation); err == nil {
 				marked = append(marked, info.Run)
 			}
 		}
@@ -120,22 +126,15 @@ func (s *Service) reviewFounding(ctx context.Context) {
 	s.roles.mu.Lock()
 	may := s.roles.machine.MayFound(founded.Nodes)
 	s.roles.mu.Unlock()
+	spent := slices.ContainsFunc(all, func(info witness.Info) bool { return slices.Contains(w.marked, info.Run) })
 	switch {
-	case !may || len(all) == 0 || s.objection() != nil:
+	case !may || spent || len(all) == 0 || s.objection() != nil:
 		w.alone = time.Time{}
 	case w.alone.IsZero():
 		w.alone = time.Now()
 	case time.Since(w.alone) >= foundWait:
-		for _, info := range all {
-			if slices.Contains(w.marked, info.Run) {
-				return
-			}
-			if granted, err := s.claimFounding(ctx, info); !granted {
-				if err == nil {
-					w.marked = []string{info.Run}
-				}
-				return
-			}
+		if granted, _ := w.claimAll(ctx, "", s.incarnation); granted < len(all) {
+			return
 		}
 		if err := s.step(founded); err != nil && s.logged.Due("found") {
 			s.o.Logger.Error("epoch file cannot be saved", "err", err)
@@ -143,12 +142,29 @@ func (s *Service) reviewFounding(ctx context.Context) {
 	}
 }
 
-func (s *Service) claimFounding(ctx context.Context, at witness.Info) (granted bool, err error) {
+// byRun returns the witnesses in one order at all nodes, so that two of them cannot share the witnesses between them.
+func (w *witnesses) byRun() []witness.Info {
+	return slices.SortedFunc(slices.Values(w.list()), func(a, b witness.Info) int { return strings.Compare(a.Run, b.Run) })
+}
+
+// claimAll is claimOnce at each witness, up to the first that does not grant it.
+func (w *witnesses) claimAll(ctx context.Context, epoch, node string) (granted int, rejected bool) {
+	for _, info := range w.byRun() {
+		if ok, err := w.claimOnce(ctx, info, epoch, node); !ok {
+			return granted, err == nil
+		}
+		granted++
+	}
+	return granted, false
+}
+
+// claimOnce claims the right to continue an epoch without a partner; that of "" is the founding ticket.
+func (w *witnesses) claimOnce(ctx context.Context, at witness.Info, epoch, node string) (granted bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, pollPeriod)
 	defer cancel()
-	sum := sha256.Sum256([]byte(s.o.Cluster))
-	t := witness.Ticket{Number: fmt.Sprintf("%s%x", witness.FoundingPrefix, sum[:16]), Run: at.Run}
-	return s.o.Witnesses.Claim(ctx, at.Addr, t, s.incarnation)
+	short := func(text string) string { return fmt.Sprintf("%.16x", sha256.Sum256([]byte(text))) }
+	t := witness.Ticket{Number: witness.FoundingPrefix + short(w.s.o.Cluster+epoch), Run: at.Run}
+	return w.s.o.Witnesses.Claim(ctx, at.Addr, t, short(node))
 }
 
 // The ranks of a witness, as a master sees them.

@@ -82,7 +82,7 @@ func (svc *Service) forgetSlaves(_ *rpc.Exchange, h *health.ForgetHeader) error 
 	if h.Broker == "" {
 		return reject.Invalid("the field broker is empty: give the name or address of a slave")
 	}
-	found := false
+	found := svc.Register.ForgetRival(h.Broker)
 	for _, p := range svc.Store.Status().Peers {
 		named := h.Broker == svc.Conf().BrokerName || isNamed(&p, h.Broker)
 		if named && svc.Can.Slaves != nil && svc.Can.Slaves.ForgetSlave(p.ID) {

@@ -9,6 +9,7 @@ import (
 	"rmq/internal/witness"
 	"rmq/message"
 	"rmq/replication"
+	"rmq/replication/ha"
 )
 
 // abilities is what a store can do beyond [Store]. That interface is released and cannot grow, so they are looked up
@@ -62,6 +63,11 @@ type abilities struct {
 	Switcher interface {
 		Transfer(ctx context.Context, id string) error
 	}
+	// Orders is the Promoter of master and slave.
+	Orders interface {
+		NewestEpoch() int64
+		Obey(ctx context.Context, o ha.Order) (replication.PromoteReport, error)
+	}
 	Pair interface {
 		SetFailover(on bool)
 		Stopping()
@@ -97,6 +103,7 @@ func AbilitiesOf(layers ...any) (can abilities, err error) {
 	find(&can.Slaves, layers)
 	find(&can.Mixed, layers)
 	find(&can.Switcher, layers)
+	find(&can.Orders, layers)
 	find(&can.Pair, layers)
 	return can, nil
 }

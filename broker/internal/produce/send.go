@@ -239,11 +239,9 @@ func (svc *Service) checkSend(cs *sendConn, h *protocol.SendHeader) (*metadata.T
 	if !svc.TakesSends() {
 		return nil, svc.NotLeading()
 	}
-	// Automatic failover guarantees one master. Any other broker may still serve the clients that have its address.
-	if c.ControllerMode {
-		if conflict := svc.register.Conflict(); conflict != nil {
-			return nil, reject.New(protocol.ResponseServiceNotAvailable, reject.NotAvailable+conflict[0].What)
-		}
+	// No route leads consumers to what this node would store.
+	if conflict := svc.register.Conflict(); conflict != nil {
+		return nil, reject.New(protocol.ResponseServiceNotAvailable, reject.NotAvailable+conflict[0].What)
 	}
 	if no := svc.tooManyToStore(cs.originOf(h)); no != nil {
 		return nil, no

@@ -69,6 +69,7 @@ type Registrar struct {
 
 	rival  atomic.Pointer[rival] // nil while the name is this node's
 	absent atomic.Pointer[rival] // the holder of the name that did not respond when this node took it
+	file   rivalFile
 	logged run.Seldom
 
 	tls    *tls.Config     // nil: plain text

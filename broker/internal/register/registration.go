@@ -43,6 +43,7 @@ func New(n *node.Node, meta *metadata.Service) *Service {
 func (svc *Service) Load() error {
 	svc.Registrar.tls = svc.TLS.Client
 	svc.Registrar.Topics = svc.meta.Topics
+	svc.Registrar.loadRival(svc.Env.FS)
 	svc.meta.Topics.OnChange(svc.Registrar.Changed)
 	return nil
 }

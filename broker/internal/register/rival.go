@@ -22,7 +22,8 @@ const (
 	rivalPeriod = time.Second     // between two checks by a node whose name is taken
 	watchPeriod = 5 * time.Second // between two checks by a registered node
 	rivalLimit  = time.Second     // for another node to respond
-	// A rival that no longer responds keeps its name for restartTime, or hangTime if it may only be slow, and gets it back within returnTime.
+	// A rival that no longer responds keeps its name for returnTime, and gets it back for as long again. One whose log is not known,
+	// as Apache's is not, keeps it for restartTime, or hangTime if it may only be slow.
 	restartTime = 5 * time.Second
 	hangTime    = time.Minute
 	returnTime  = 10 * time.Minute
@@ -32,14 +33,13 @@ var errNameTaken = errors.New("another broker has this name")
 
 // rival is a node to which this one leaves its name.
 type rival struct {
-	addr     string
+	claim
 	otherLog bool
 	// nodes are the addresses that were registered with it. They keep the name during an election, and while a name
 	// server restarts.
 	nodes []string
-
-	origin string    // of its log; "": not known
-	seen   time.Time // when it last responded, or was in the routes
+	seen  time.Time // when it last responded, or was in the routes
+	away  bool      // it has not responded to the last check
 }
 
 // Conflict returns the condition of a node that stays out of the routes because of a rival, or nil.
@@ -49,6 +49,9 @@ func (svc *Service) Conflict() []health.Condition {
 	switch {
 	case other == nil:
 		return nil
+	case other.away:
+		return []health.Condition{health.NameConflict.New("brokerName=%s is kept for %s, which does not respond: "+
+			"if it is gone for good, run 'mqadmin health --forget %[2]s'", r.Conf().BrokerName, other.addr)}
 	case other.otherLog:
 		return []health.Condition{health.NameConflict.New("brokerName=%s belongs to %s, which has another log",
 			r.Conf().BrokerName, other.addr)}
@@ -114,8 +117,12 @@ func (r *Registrar) checkName(ctx context.Context, conn *remoting.Conn) (*rival,
 	if found == nil {
 		found = r.findRival(ctx, listed, known)
 	}
-	if ctx.Err() == nil {
-		r.rival.CompareAndSwap(known, found) // or another session has a newer result
+	if ctx.Err() == nil && r.rival.CompareAndSwap(known, found) { // or another session has a newer result
+		r.saveRival()
+	}
+	// The log waits for a master that may only be slow. A registration would take its place.
+	if waitsFor := r.ownClaim().status.Rival; waitsFor != "" && r.rival.Load() == nil {
+		return &rival{claim: claim{addr: waitsFor}}, ctx.Err()
 	}
 	return r.rival.Load(), ctx.Err()
 }
@@ -126,7 +133,7 @@ func (r *Registrar) findRival(ctx context.Context, listed map[int64]string, know
 	for _, id := range slices.Sorted(maps.Keys(listed)) {
 		suspects = append(suspects, listed[id])
 	}
-	holder := &rival{addr: listed[protocol.MasterID], nodes: suspects, seen: time.Now()}
+	holder := &rival{claim: claim{addr: listed[protocol.MasterID]}, nodes: suspects, seen: time.Now()}
 	if known != nil {
 		holder = known
 		suspects = slices.Concat([]string{known.addr}, suspects, known.nodes)
@@ -134,18 +141,35 @@ func (r *Registrar) findRival(ctx context.Context, listed map[int64]string, know
 
 	found, failed := r.firstRival(ctx, listed, suspects)
 	hangs := errors.Is(failed[holder.addr], context.DeadlineExceeded)
-	switch since := time.Since(holder.seen); {
-	case found != nil || failed[holder.addr] == nil:
+	if found != nil || known == nil {
+		if found == nil && hangs {
+			r.absent.Store(holder)
+		}
 		return found
-	case known != nil && (since < restartTime || hangs && since < hangTime):
-		return known
-	case known != nil || hangs:
-		r.absent.Store(holder)
 	}
+
+	own := r.ownClaim()
+	keeps := restartTime
+	switch {
+	case !own.yieldsTo(&known.claim) || !slices.ContainsFunc(known.nodes, func(addr string) bool { return failed[addr] != nil }):
+		return nil
+	case known.status.Origin != "":
+		keeps = returnTime
+	case hangs:
+		keeps = hangTime
+	}
+	away := *known
+	away.away = true
+	if time.Since(known.seen) < keeps {
+		return &away
+	}
+	away.seen = time.Now()
+	r.absent.Store(&away)
 	return nil
 }
 
-// firstRival asks the suspects in turn. failed has the errors of those that have not responded.
+// firstRival asks the suspects in turn. failed has the errors of those that have not responded, unless the name is
+// with this node's log.
 func (r *Registrar) firstRival(ctx context.Context, listed map[int64]string, suspects []string) (_ *rival, failed map[string]error) {
 	failed = map[string]error{}
 	var nodes []string
@@ -163,7 +187,7 @@ func (r *Registrar) firstRival(ctx context.Context, listed map[int64]string, sus
 		case own.yieldsTo(other) && !r.leaderYields(ctx, other):
 			return newRival(&own, other, nodes), failed
 		case other.master && addr == listed[protocol.MasterID]:
-			return nil, failed // the name is with this node's log
+			return nil, nil
 		}
 	}
 	return nil, failed
@@ -179,7 +203,7 @@ func (r *Registrar) leaderYields(ctx context.Context, replica *claim) bool {
 }
 
 func newRival(own, other *claim, nodes []string) *rival {
-	return &rival{addr: other.addr, otherLog: own.otherLog(other), nodes: nodes, origin: other.status.Origin, seen: time.Now()}
+	return &rival{claim: *other, otherLog: own.otherLog(other), nodes: nodes, seen: time.Now()}
 }
 
 // returned finds the log in whose absence this node has taken the name. Its nodes yield to this one, which came second.
@@ -194,7 +218,7 @@ func (r *Registrar) returned(ctx context.Context) *rival {
 		}
 		other, err := r.claimOf(ctx, addr, false)
 		own := r.ownClaim()
-		if err == nil && other.master && own.yieldsTo(other) && cmp.Or(absent.origin, other.status.Origin) == other.status.Origin {
+		if err == nil && other.master && own.yieldsTo(other) && cmp.Or(absent.status.Origin, other.status.Origin) == other.status.Origin {
 			return newRival(&own, other, absent.nodes)
 		}
 	}
@@ -227,8 +251,8 @@ func (r *Registrar) claimOf(ctx context.Context, addr string, listedAsMaster boo
 	if err != nil {
 		return nil, errors.Join(err, ctx.Err())
 	}
-	// A rejection shows that a master runs, but not that it is outside this raft group.
-	if err := resp.Err(); err != nil && r.Conf().HasMembers() {
+	// A rejection shows that a listed master runs, but not that it is outside this raft group. A node that stops rejects too.
+	if err := resp.Err(); err != nil && (r.Conf().HasMembers() || !listedAsMaster || protocol.ResponseCode(resp.Code) != protocol.ResponseNoPermission) {
 		return nil, err
 	}
 	var info protocol.KVTable

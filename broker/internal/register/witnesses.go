@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"rmq/internal/host"
 	"rmq/internal/witness"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -141,4 +142,35 @@ func (r *Registrar) addrs() []string {
 		return slices.Sorted(slices.Values(r.Conf().NamesrvAddr))
 	}
 	return slices.Sorted(maps.Keys(r.targets))
+}
+
+// Masters returns the addresses that name servers, Apache's too, list as another master of this name, and whether any has responded.
+// It leaves out one whose process is gone.
+func (svc *Service) Masters(ctx context.Context) (addrs []string, responded bool) {
+	var wait sync.WaitGroup
+	var mu sync.Mutex
+	for _, addr := range svc.Registrar.addrs() {
+		wait.Go(func() {
+			conn, err := svc.Peers.Conn(ctx, addr)
+			if err != nil {
+				return
+			}
+			listed, err := svc.Registrar.listedNodes(ctx, conn)
+			master := listed[protocol.MasterID]
+			runs := master != "" && master != svc.Conf().ClientAddr()
+			if runs {
+				_, dialErr := svc.Peers.Conn(ctx, master)
+				runs = !host.IsRefused(dialErr)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			responded = responded || err == nil
+			if runs {
+				addrs = append(addrs, master)
+			}
+		})
+	}
+	wait.Wait()
+	slices.Sort(addrs)
+	return addrs, responded
 }

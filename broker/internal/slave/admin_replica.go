@@ -12,74 +12,12 @@ import (
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
 	"rmq/internal/health"
-	"rmq/internal/witness"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
 
 // changeWait bounds how long an operator's request waits for other nodes. Tools give up a little later.
 const changeWait = 4 * time.Second
-
-// promote answers PROMOTE_REPLICA.
-func (svc *Service) promote(x *rpc.Exchange, h *protocol.PromoteHeader) error {
-	log := svc.Can.Promoter
-	if log == nil && !svc.Mode().FailsOver() {
-		return svc.notInMode("promotion")
-	}
-	if log == nil {
-		return reject.Errorf(protocol.ResponseSystemError, "%s elects its leader: use transferLeader", svc.Conf().NodeName())
-	}
-
-	if svc.Failover().Phase == witness.Slave {
-		return reject.Errorf(protocol.ResponseSystemError,
-			"not promoted: this slave is in contact with its master, and takes over by itself if that fails: "+
-				"to switch over, run 'mqadmin electMaster -b %s'", svc.Conf().ClientAddr())
-	}
-	if why := svc.Unfit(); why != nil {
-		return reject.New(protocol.ResponseSystemError, "not promoted: "+why.Error())
-	}
-	if why := svc.Unreached.Load(); why != nil {
-		return reject.New(protocol.ResponseSystemError, (*why).Error())
-	}
-
-	ctx, cancel := context.WithTimeout(context.Background(), changeWait)
-	defer cancel()
-	bucket, hasMore := svc.compareBucket(ctx)
-	if hasMore && !h.AcceptLoss {
-		return reject.New(protocol.ResponseSystemError, bucket+"; to promote this node without them, use --accept-loss")
-	}
-	r, err := log.Promote(ctx, h.AcceptLoss)
-	if err != nil {
-		return err
-	}
-	return x.Ext(&protocol.PromoteResponse{
-		Epoch:    r.Epoch,
-		End:      r.End,
-		LastSeen: r.LastSeen,
-		AgeMS:    r.AgeMS,
-		MayLose:  r.MayLose,
-		Bucket:   bucket,
-	})
-}
-
-// bucketWait bounds the comparison with the bucket, whose outage must not prevent a failover. The new master repeats it.
-const bucketWait = time.Second
-
-// compareBucket returns a remark for the operator, unless this node is known to have all messages of its bucket.
-func (svc *Service) compareBucket(ctx context.Context) (remark string, hasMore bool) {
-	if svc.Tier == nil || svc.Leads() {
-		return "", false
-	}
-	ctx, cancel := context.WithTimeout(ctx, bucketWait)
-	defer cancel()
-	switch lack, err := svc.Tier.Compare(ctx); {
-	case err != nil:
-		return "the bucket cannot be read, and may have messages that this node lacks: " + err.Error(), false
-	case lack.Messages > 0:
-		return lack.String(), true
-	}
-	return "", false
-}
 
 // notInMode rejects an operation that the configured replication mode lacks.
 func (svc *Service) notInMode(what string) error {

@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+	"net/netip"
 	"path"
 	"strconv"
 	"strings"
 
+	"rmq/auth"
 	"rmq/broker/internal/conf"
 	"rmq/broker/internal/node"
 	"rmq/engine"
@@ -278,6 +280,15 @@ func (svc *Service) openPair(
 	po.Rebooted = svc.Env.Rebooted
 	po.Host = cmp.Or(svc.Env.BootID, host.BootID())
 	po.Witnesses = svc.opening.Witnesses
+	po.Masters = svc.opening.Masters
+	// Only a role that the user has written makes the hosts of slaves part of the cluster.
+	if svc.Settings.Load().Origin("brokerRole") == config.Default {
+		po.MayReplace = func(from netip.Addr) bool {
+			c := svc.Conf()
+			admins := auth.AnonymousAdmins{From: c.AnonymousAdminFrom}
+			return c.ControllerMode || !from.IsValid() || from.IsLoopback() || admins.Admits(from)
+		}
+	}
 	po.Users = svc.meta.UsersDigest
 	po.Ready = svc.Loaded // following may empty the log from which the tables are loaded
 	if svc.Conf().Tiered() {

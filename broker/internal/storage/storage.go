@@ -35,6 +35,7 @@ type Options struct {
 
 	Tier      *tiering.Service
 	Witnesses witness.Client
+	Masters   func(ctx context.Context) (addrs []string, responded bool) // see ha.Options
 	Arrive    func(a *engine.Arrival)
 	Backlogs  iter.Seq[engine.Backlog]
 	Yield     func(handover func() error) error

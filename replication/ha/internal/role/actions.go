@@ -74,11 +74,15 @@ type (
 	Sync struct{}
 	// CheckLoss fails if a promotion may lose messages, unless the operator has accepted that.
 	CheckLoss struct{}
+	// Confirm fails if the time of a promotion is over, or its caller has gone. Otherwise the caller is told of a success.
+	Confirm struct{ Save SaveLead }
 	// SaveLead saves that this node leads, also after a restart.
 	SaveLead struct {
 		Epoch Beginning
 		Heard int64 // a new epoch is above it
 		Rules bool
+		// Replaces is set if a promotion takes the place of another node.
+		Replaces bool
 	}
 	// SavePartner saves that this node leads only with a partner.
 	SavePartner struct {

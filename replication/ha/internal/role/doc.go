@@ -14,10 +14,11 @@
 // # Files
 //
 //	observation fitness actions    what goes in; what comes out
-//	machine                        the step; continuing alone
+//	machine                        the step
+//	commit                         the one way to the lead; promotions
 //	start                          a node that starts; a new log
 //	handshake                      who leads when two nodes meet
 //	tickets                        pairing, claims and grants
-//	handover                       switch-overs, stops and promotions
+//	handover                       switch-overs and stops
 //	flaws                          weakened rules, for tests
 package role

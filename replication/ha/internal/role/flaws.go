@@ -26,4 +26,8 @@ const (
 	doubtIgnored
 	configLeads
 	emptyLeads
+	lateCommit
+	anyEpoch
+	rivalIgnored
+	incompleteLeads
 )

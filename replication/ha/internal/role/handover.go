@@ -10,7 +10,6 @@ import (
 // Reasons to reject a command.
 var (
 	ErrClosed   = errors.New("the node is closed")
-	ErrLeads    = errors.New("this node leads already")
 	ErrChanged  = errors.New("the pair has changed meanwhile: repeat the switch-over")
 	ErrSpare    = errors.New("it is a spare: choose the partner, or stop that first")
 	ErrUnpaired = errors.New("it cannot be a partner: set enableControllerMode=true and asyncLearner=false there")
@@ -54,17 +53,18 @@ func (m *Machine) handOver(to Link) {
 	default:
 		steps = append(steps, SaveFollower{Successor: to.Conn})
 	}
-	m.try(func(err error) {
+	m.try(func(err error) error {
 		if err != nil {
-			m.leadAlone(Inherited, true)
+			m.leadAlone(Inherited, true) // it has not left its epoch
 			m.do(CloseAll{})
-			return
+			return err
 		}
 		behind := m.o.Disk.End
 		if m.flaw == releaseOvertakes {
 			behind = 0
 		}
 		m.release(to.Conn, behind)
+		return nil
 	}, steps...)
 }
 
@@ -86,7 +86,7 @@ func (m *Machine) release(c Conn, behind int64) {
 func (m *Machine) released() {
 	m.log(slog.LevelInfo, "released by the partner: this node continues alone")
 	// A slave that releases a master with automatic failover does not come back soon.
-	m.goAlone(m.s.Phase != failover.Master || !m.c.Failover)
+	m.propose(m.alone(m.s.Phase != failover.Master || !m.c.Failover))
 }
 
 // Released is a release in the hello of a master that has stepped down in Epoch. This node has its whole log.
@@ -172,31 +172,5 @@ func (End) apply(m *Machine) error {
 	}
 	m.dropTicket()
 	m.enter(failover.Closed, nil)
-	return nil
-}
-
-// Promote is an operator's command to lead.
-type Promote struct {
-	// Objection is the reason to prefer another node, which runs as the master or has a newer log. It counts under the rules.
-	Objection error
-}
-
-func (e Promote) apply(m *Machine) error {
-	switch {
-	case m.s.Leads():
-		return ErrLeads
-	case m.s.Follows() && m.s.Rules && e.Objection != nil:
-		return e.Objection
-	}
-	save := SaveLead{Epoch: Promoted, Heard: m.o.Disk.Heard, Rules: m.rules()}
-	if m.o.Disk.Partner != "" {
-		save.Heard += m.c.EpochStep // the partner may win its ticket unseen, and must still give way
-	}
-	m.try(func(err error) {
-		if err == nil {
-			m.leadAlone(All, false)
-			m.do(CloseAll{})
-		}
-	}, CheckLoss{}, save)
 	return nil
 }

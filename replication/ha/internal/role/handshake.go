@@ -54,11 +54,11 @@ func (e Meet) apply(m *Machine) error {
 	}
 	// Rule 9.
 	saved := failover.Saved{Partner: peer.Node, Heard: max(me.Heard, peer.Heard)}
-	m.try(func(err error) {
-		if err == nil {
-			m.enter(failover.Elect, e.Conn)
-		}
-	}, SavePartner{e.Conn, saved, TookOver})
+	m.propose(bid{
+		replaces: me.Heard,
+		save:     []Action{SavePartner{e.Conn, saved, TookOver}},
+		won:      func() { m.enter(failover.Elect, e.Conn) },
+	})
 	return nil
 }
 
@@ -113,7 +113,7 @@ func (e Follow) apply(m *Machine) error {
 	if m.flaw == epochUnsaved {
 		saved.Heard = me.Heard
 	}
-	m.try(func(err error) {
+	m.try(func(err error) error {
 		switch {
 		case err == nil:
 			m.enter(failover.Slave, e.Conn)
@@ -121,6 +121,7 @@ func (e Follow) apply(m *Machine) error {
 		case elected && (!m.o.Doubtful || m.flaw == doubtIgnored):
 			m.release(e.Conn, 0)
 		}
+		return err
 	}, Adopt{saved})
 	return nil
 }

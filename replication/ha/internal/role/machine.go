@@ -44,7 +44,7 @@ type Machine struct {
 	renew    bool // the ticket may be of no use to the slave
 
 	actions []Action
-	then    func(error) // continues a decision after Done
+	then    func(error) error // continues a decision after Done
 }
 
 // New returns the machine of a node that waits for [Start].
@@ -83,8 +83,7 @@ type Done struct{ Err error }
 func (e Done) apply(m *Machine) error {
 	then := m.then
 	m.then = nil
-	then(e.Err)
-	return e.Err
+	return then(e.Err)
 }
 
 // Configure turns automatic failover on or off.
@@ -112,8 +111,8 @@ func (m *Machine) do(actions ...Action) {
 	m.actions = append(m.actions, actions...)
 }
 
-// try ends a step with actions that may fail.
-func (m *Machine) try(then func(error), actions ...Action) {
+// try ends a step with actions that may fail. [Done] returns the result of then.
+func (m *Machine) try(then func(error) error, actions ...Action) {
 	m.do(actions...)
 	m.then = then
 }
@@ -153,42 +152,4 @@ func (m *Machine) leave() {
 		m.resign(nil)
 	}
 	m.enter(failover.Waiting, nil)
-}
-
-// leadAlone follows a successful [SaveLead].
-func (m *Machine) leadAlone(shows Showing, expects bool) {
-	m.dropTicket()
-	m.enter(failover.Alone, nil)
-	m.do(Become{Role: Leader, Rules: m.rules(), Shows: shows, Expects: expects})
-}
-
-// goAlone is rule 4. A master keeps its epoch and its stream.
-func (m *Machine) goAlone(expects bool) {
-	save := SaveLead{Heard: m.o.Disk.Heard, Rules: m.rules()}
-	if m.s.Phase != failover.Master {
-		m.leave()
-		save.Epoch = TookOver
-	}
-	steps := []Action{Sync{}, save}
-	switch m.flaw {
-	case noSync:
-		steps = steps[1:]
-	case aloneUnsaved:
-		steps[1] = SavePartner{Saved: m.o.Disk.Saved, Epoch: save.Epoch}
-	}
-	m.try(func(err error) {
-		if err != nil {
-			m.leave() // the file may have "alone" now, and each way out of waiting replaces it
-			return
-		}
-		m.leadAlone(Inherited, expects)
-	}, steps...)
-}
-
-// leadPaired is rule 1.
-func (m *Machine) leadPaired(partner Conn) {
-	if m.flaw == ackUnconfirmed {
-		partner = nil
-	}
-	m.do(Become{Role: Leader, Partner: partner, Rules: true})
 }

@@ -49,8 +49,7 @@ var steps = map[string]func(w *world, i, peer int){
 	"restarts":         func(w *world, i, _ int) { w.restart(i, w.nodes[i].disk) },
 	"loses-power":      func(w *world, i, _ int) { w.restart(i, w.nodes[i].truncated(w.nodes[i].synced)) },
 	"loses-disk": func(w *world, i, _ int) {
-		w.damaged = true
-		w.restart(i, disk{id: w.nodes[i].id + "'", file: file{past: Past{New: true}}})
+		w.restart(i, w.newDisk(i))
 	},
 	"fails-before-save": func(w *world, i, _ int) { w.nodes[i].failing = 1 },
 	"fails-after-save":  func(w *world, i, _ int) { w.nodes[i].failing = 2 },
@@ -59,6 +58,12 @@ var steps = map[string]func(w *world, i, peer int){
 		w.damaged = true
 		w.restart(i, *w.nodes[i].backup)
 	},
+}
+
+func (w *world) newDisk(i int) disk {
+	w.damaged = true
+	w.nodes[i].had = len(w.nodes[i].log)
+	return disk{id: w.nodes[i].id + "'", file: file{past: Past{New: true}}}
 }
 
 func onConn(age int, f func(w *world, c int)) func(w *world, i, peer int) {

@@ -75,7 +75,7 @@ func (w *world) read(c int) {
 		w.meet(c, f)
 	case welcomeFrame:
 		e.beats = !f.plain
-		if w.do(i, Follow{c, e.turn, f.hello}, f.pos) != nil {
+		if w.do(i, Follow{c, e.turn, f.hello}, f.pos, len(f.log)) != nil {
 			w.close(c)
 		}
 		w.write(c, frame{kind: ackFrame, pos: len(n.log)})
@@ -109,10 +109,10 @@ func (w *world) meet(c int, f frame) {
 		_ = w.do(e.node, Released{f.hello.Heard})
 	}
 	if n.m.s.Rules {
-		_ = w.do(e.node, Meet{Conn: c, Turn: e.turn, Peer: f.hello})
+		_ = w.do(e.node, Meet{Conn: c, Turn: e.turn, Peer: f.hello, OnlyTwo: w.nodes[2].id == ""})
 	}
 
-	welcome := frame{kind: welcomeFrame, hello: w.hello(e.node), pos: e.sent, plain: !n.m.s.Serves(c)}
+	welcome := frame{kind: welcomeFrame, hello: w.hello(e.node), pos: e.sent, log: n.log, plain: !n.m.s.Serves(c)}
 	if welcome.plain {
 		welcome.hello = failover.Hello{Phase: failover.Alone}
 		welcome.hello.Heard = n.saved.Heard

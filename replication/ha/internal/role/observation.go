@@ -28,6 +28,10 @@ type Observation struct {
 	Doubtful bool
 	Loading  bool // the log must not change yet
 	Fitness  Fitness
+	// Rival is set while another node may be the master, and cannot be followed.
+	Rival bool
+	// Incomplete is set at a slave that has not had its master's whole log since it was empty.
+	Incomplete bool
 
 	Overdue bool // the partner has made no progress for this node's timeout
 	Silent  bool // the session has ended, or was silent for a timeout
@@ -62,4 +66,4 @@ type Event interface {
 }
 
 // The tests of this package do not send these.
-var _ = []Event{End{}, Waited{}, Restored{}, Founded{}}
+var _ = []Event{End{}, Restored{}}

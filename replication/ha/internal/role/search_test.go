@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -47,11 +48,20 @@ func script(verb string) move {
 	}
 }
 
+func boot(on func(w *situation, i int) disk) move {
+	return func(w *situation, i int) bool {
+		w.excused = true
+		w.boot(i, on(w, i))
+		return true
+	}
+}
+
 // disturbances are the faults, and the commands of an operator.
 var disturbances = map[string]move{
 	"appends":             script("appends"),
-	"restarts":            script("restarts"),
-	"loses power":         script("loses-power"),
+	"restarts":            boot(func(w *situation, i int) disk { return w.nodes[i].disk }),
+	"loses power":         boot(func(w *situation, i int) disk { return w.nodes[i].truncated(w.nodes[i].synced) }),
+	"loses its disk":      boot(func(w *situation, i int) disk { return w.newDisk(i) }),
 	"restarts witness":    script("restarts-witness"),
 	"fails its next save": script("fails-before-save"),
 	"loses its link": func(w *situation, i int) bool {
@@ -102,13 +112,11 @@ var disturbances = map[string]move{
 		w.excused = true
 		return w.do(i, Configure{n.config.Failover}) == nil
 	},
-	"is promoted": func(w *situation, i int) bool {
-		var objection error
-		if other := &w.nodes[1-i]; other.leads || other.running && Older(w.observe(i).Disk, w.observe(1-i).Disk) {
-			objection = ErrLeads
-		}
+	"is told to lead": func(w *situation, i int) bool {
+		n := &w.nodes[i]
+		n.order = &order{replaces: n.saved.Heard}
 		w.excused = true
-		return w.do(i, Promote{objection}) == nil
+		return !n.leads
 	},
 }
 
@@ -166,11 +174,50 @@ var ownMoves = map[string]move{
 		return ok
 	},
 	"greets": func(w *situation, i int) bool {
-		other := &w.nodes[1-i]
-		if other.leads {
-			_ = w.do(i, Superseded{Master{Epoch: other.saved.Heard}})
+		w.survey(i, true)
+		return w.nodes[i].m.s.Phase != failover.Slave
+	},
+	"greets in vain": func(w *situation, i int) bool {
+		starts := w.nodes[i].m.s.Phase == failover.Starting
+		w.survey(i, false)
+		return starts
+	},
+	"ends its wait": func(w *situation, i int) bool {
+		n := &w.nodes[i]
+		if !n.surveyed || n.m.s.Phase != failover.Starting {
+			return false
 		}
-		return other.leads
+		w.endWait(i)
+		return true
+	},
+	"founds": func(w *situation, i int) bool {
+		founded := Founded{Nodes: 1}
+		if w.nodes[1-i].running {
+			founded.Nodes++
+		}
+		// A node with a log has spent the founding ticket.
+		if len(w.reigns) > 0 || !w.nodes[i].m.MayFound(founded.Nodes) {
+			return false
+		}
+		return w.do(i, founded) == nil
+	},
+	"loses its caller": func(w *situation, i int) bool {
+		n := &w.nodes[i]
+		if n.order != nil {
+			n.order = &order{n.order.replaces, true}
+		}
+		return n.order != nil
+	},
+	"commits": func(w *situation, i int) bool {
+		n, other := &w.nodes[i], &w.nodes[1-i]
+		if n.order == nil {
+			return false
+		}
+		if better := other.running && Older(w.observe(i).Disk, w.observe(1-i).Disk); !other.leads && (!better || !n.m.s.Rules) {
+			_ = w.do(i, Promote{Replaces: n.order.replaces})
+		}
+		n.order = nil
+		return true
 	},
 	"closes": func(w *situation, i int) bool {
 		n, other := &w.nodes[i], &w.nodes[1-i]
@@ -229,7 +276,8 @@ func (w *situation) recovered() bool {
 	}
 	automatic := w.nodes[0].config.Failover && w.nodes[1].config.Failover && !w.excused
 	plain := !w.nodes[0].config.Failover && !w.nodes[1].config.Failover
-	return leaders <= 1 && (fitLeaders == 1 || fit == 0 || down > 0 && !automatic || plain && w.excused)
+	unfounded := len(w.reigns) == 0 && !(w.nodes[0].config.Failover && w.nodes[1].config.Failover)
+	return leaders <= 1 && (fitLeaders == 1 || fit == 0 || down > 0 && !automatic || plain && w.excused || w.damaged || unfounded)
 }
 
 // key identifies a state. Turns count only by whether they are current, and connections only while they are in use.
@@ -267,13 +315,19 @@ func (w *situation) key(seed maphash.Seed) uint64 {
 		write(&h, len(n.log), n.synced, int(n.fitness), place[n.partner], place[s.Session], place[n.yields], n.failing, len(n.answers))
 		write(&h, n.running, n.full, n.closing, n.expects, n.leads, n.config.Failover, s.Rules, n.m.closing, n.m.claiming, n.m.renew)
 		write(&h, n.file, n.saved)
+		write(&h, n.id)
+		write(&h, n.had)
+		write(&h, n.surveyed, n.rival, n.m.waited)
+		if n.order != nil {
+			write(&h, *n.order)
+		}
 		write(&h, s.Phase)
 		write(&h, s.Ticket, s.Offered, n.claim)
 		write(&h, n.log...)
 		write(&h, n.answers...)
 	}
 	write(&h, w.left, w.run, w.tickets)
-	write(&h, w.excused, w.forced, w.damaged)
+	write(&h, w.excused, w.forced, w.damaged, w.broken != "")
 	write(&h, w.grants...)
 	write(&h, w.acked...)
 	return h.Sum64()
@@ -385,24 +439,80 @@ func started(weak weakening, automatic bool, disturbances int) *situation {
 	return &situation{world: *w, left: disturbances, maxStale: 1 / disturbances}
 }
 
+// empty is two nodes with automatic failover and the same configuration, before either has a log.
+func empty(disturbances int) *situation {
+	w := &world{step: 100}
+	for i := range 2 {
+		w.nodes[i].config = Config{Failover: true, Slave: true, Symmetric: true, EpochStep: w.step}
+		w.restart(i, disk{id: strconv.Itoa(i), file: file{past: Past{New: true}}})
+	}
+	return &situation{world: *w, left: disturbances, maxStale: 1 / disturbances, excused: true}
+}
+
+// masterDown is a pair without automatic failover whose master has been killed, and is about to start again.
+func masterDown(weak weakening, disturbances int) *situation {
+	w := started(weak, false, disturbances)
+	w.boot(0, w.nodes[0].disk)
+	w.excused = true
+	return w
+}
+
+// replaced is a pair without automatic failover whose slave was promoted while the master was down.
+func replaced(weak weakening, disturbances int) *situation {
+	w := started(weak, false, disturbances)
+	w.kill(0)
+	w.nodes[1].order = &order{replaces: w.nodes[1].saved.Heard}
+	ownMoves["commits"](w, 1)
+	w.append(1)
+	w.boot(0, w.nodes[0].disk)
+	w.excused = true
+	return w
+}
+
+// refilling is a pair without automatic failover whose slave has a new disk, and has just reached its master.
+func refilling(weak weakening, disturbances int) *situation {
+	w := started(weak, false, disturbances)
+	w.play("B loses-disk; B dials A; A reads B; B reads A")
+	w.kill(0)
+	w.excused = true
+	return w
+}
+
 // Proves for every order of events that no two masters acknowledge, that no acknowledged message is lost, and that a fit
 // node with all of them can come to lead without an operator once the disturbances end.
 func TestSearch(t *testing.T) {
 	disturbances := labtest.Sample(t, 1, 2)
-	for name, automatic := range map[string]bool{"failover": true, "plain": false} {
-		states, fault := search(started(weakening{}, automatic, disturbances))
+	for name, start := range map[string]*situation{
+		"failover":    started(weakening{}, true, disturbances),
+		"plain":       started(weakening{}, false, disturbances),
+		"founding":    empty(disturbances),
+		"master down": masterDown(weakening{}, disturbances),
+		"replaced":    replaced(weakening{}, disturbances),
+		"refilling":   refilling(weakening{}, disturbances),
+	} {
+		require.False(t, start.forced, name)
+		states, fault := search(start)
 		require.Empty(t, fault, name)
 		t.Logf("%s: %d states with %d disturbances", name, states, disturbances)
 	}
 }
 
-// Proves that the search finds a second master, and a pair that stays without one.
+// Proves that the search finds a second master, a pair that stays without one, and each commit that is too lax.
 func TestSearchFinds(t *testing.T) {
-	_, fault := search(started(weakening{grantBoth: true}, true, 1))
-	require.Contains(t, fault, twoMasters)
-
 	spent := started(weakening{}, true, 1)
 	spent.restartWitness()
-	_, fault = search(spent)
-	require.Contains(t, fault, "no fit node will lead")
+	for _, tc := range []struct {
+		start *situation
+		fault string
+	}{
+		{started(weakening{grantBoth: true}, true, 1), twoMasters},
+		{spent, "no fit node will lead"},
+		{masterDown(weakening{flaw: lateCommit}, 1), unwanted},
+		{masterDown(weakening{flaw: anyEpoch}, 2), overtaken},
+		{replaced(weakening{flaw: rivalIgnored}, 1), twoMasters},
+		{refilling(weakening{flaw: incompleteLeads}, 1), unfilled},
+	} {
+		_, fault := search(tc.start)
+		require.Contains(t, fault, tc.fault)
+	}
 }

@@ -15,7 +15,6 @@ type Past struct {
 	// operator has chosen another master since.
 	Reassigned bool
 	WasSlave   bool // its configured role at the last save
-	HadSlaves  bool // one of them may have been promoted
 }
 
 // Follows reports whether a node starts as a slave. The epoch file outranks the configuration (rule 11).
@@ -31,12 +30,8 @@ func (c Config) Follows(p Past) bool {
 	return false
 }
 
-// Start is the first event.
-type Start struct {
-	Past Past
-	// Newer is a node that has outranked this one in a greeting; nil: none has.
-	Newer *Master
-}
+// Start is the first event. A master stays read-only until [Waited].
+type Start struct{ Past Past }
 
 func (e Start) apply(m *Machine) error {
 	m.s.Rules = m.rules()
@@ -45,17 +40,8 @@ func (e Start) apply(m *Machine) error {
 		m.resign(nil)
 		return nil
 	}
-
 	m.enter(failover.Starting, nil)
-	m.waited = !e.Past.HadSlaves
-	switch {
-	case e.Newer != nil:
-		m.stepDown(*e.Newer)
-	case m.waited && !m.o.Lost:
-		m.resume()
-	default:
-		m.do(Become{Role: ReadOnly})
-	}
+	m.do(Become{Role: ReadOnly})
 	return nil
 }
 
@@ -64,9 +50,20 @@ type Waited struct{}
 
 func (Waited) apply(m *Machine) error {
 	m.waited = true
-	if !m.o.Lost {
-		m.resume()
+	m.resume()
+	return nil
+}
+
+// Surveyed reports that [Observation.Rival] may have changed. A master without a partner leads only while it has none.
+type Surveyed struct{}
+
+func (Surveyed) apply(m *Machine) error {
+	if m.s.Phase == failover.Alone && m.o.Rival && m.flaw != rivalIgnored {
+		m.waited = true
+		m.enter(failover.Starting, nil)
+		m.do(Become{Role: ReadOnly}, CloseAll{})
 	}
+	m.resume()
 	return nil
 }
 
@@ -74,37 +71,37 @@ func (Waited) apply(m *Machine) error {
 type Restored struct{}
 
 func (Restored) apply(m *Machine) error {
+	m.waited = true
+	m.o.Lost = false // the new epoch saves that
 	m.resume()
 	return nil
 }
 
 // resume makes a starting master lead. The epoch is on disk before its first message, so no two masters use one number.
 func (m *Machine) resume() {
-	if m.s.Phase != failover.Starting {
+	if m.s.Phase != failover.Starting || !m.waited || m.o.Lost {
 		return
 	}
-	m.try(func(err error) {
-		if err == nil {
-			m.leadAlone(Confirmed, false)
-		}
-	}, SaveLead{Epoch: Restarted, Heard: m.o.Disk.Heard, Rules: m.rules()})
+	m.propose(bid{
+		replaces: m.o.Disk.Heard,
+		unasked:  true,
+		save:     []Action{SaveLead{Epoch: Restarted, Heard: m.o.Disk.Heard, Rules: m.rules()}},
+		won:      func() { m.leadAlone(Confirmed, false) },
+	})
 }
 
-// Superseded reports a master with a newer epoch.
+// Superseded reports a master with a newer epoch. A node that starts also follows one with its own, of which it is a copy.
 type Superseded struct{ By Master }
 
 func (e Superseded) apply(m *Machine) error {
-	if !m.s.Follows() && e.By.Epoch > m.o.Epoch {
-		m.stepDown(e.By)
+	newer := e.By.Epoch > m.o.Epoch || e.By.Epoch == m.o.Epoch && m.s.Phase == failover.Starting
+	if !m.s.Follows() && newer {
+		m.dropTicket()
+		m.enter(failover.Waiting, nil)
+		m.resign(nil)
+		m.try(func(err error) error { return err }, CloseAll{}, SaveFollower{Master: e.By})
 	}
 	return nil
-}
-
-func (m *Machine) stepDown(to Master) {
-	m.dropTicket()
-	m.enter(failover.Waiting, nil)
-	m.resign(nil)
-	m.try(func(error) {}, CloseAll{}, SaveFollower{Master: to})
 }
 
 // MayFound reports whether this node may begin a log without a partner, if the witnesses grant that. nodes is the number that
@@ -121,7 +118,9 @@ type Founded struct{ Nodes int }
 func (e Founded) apply(m *Machine) error {
 	if m.MayFound(e.Nodes) {
 		m.log(slog.LevelInfo, "no other node has a log: this node begins one")
-		m.goAlone(false)
+		b := m.alone(false)
+		b.unasked = true
+		m.propose(b)
 	}
 	return nil
 }

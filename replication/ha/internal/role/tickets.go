@@ -18,9 +18,7 @@ type Tick struct {
 func (e Tick) apply(m *Machine) error {
 	switch m.s.Phase {
 	case failover.Starting:
-		if m.waited && !m.o.Lost {
-			m.resume() // its last save has failed
-		}
+		m.resume() // its last save may have failed
 	case failover.Alone:
 		m.seekPartner(e.Links)
 	case failover.Master:
@@ -53,17 +51,18 @@ func (m *Machine) seekPartner(slaves []Link) {
 		if m.flaw != pairedUnsaved {
 			steps = append(steps, SavePartner{Conn: l.Conn, Saved: failover.Saved{Partner: l.Node, Heard: m.o.Disk.Heard}})
 		}
-		m.try(func(err error) {
+		m.try(func(err error) error {
 			if err != nil {
 				// No ticket was issued, so the slave cannot lead without this node.
 				m.do(Become{Role: Leader, Rules: true})
-				return
+				return err
 			}
 			m.enter(failover.Master, l.Conn)
 			m.renew = false
 			m.s.Ticket = l.Ticket
 			m.offer(l.Ticket)
 			m.log(slog.LevelInfo, "paired: messages have two copies")
+			return nil
 		}, steps...)
 		return
 	}
@@ -184,7 +183,7 @@ func (e Claimed) apply(m *Machine) error {
 	case e.Ticket.Number == "" || e.Ticket != m.s.Ticket:
 	case e.Granted:
 		m.log(slog.LevelWarn, "the partner is gone or stuck: this node continues alone, with one copy")
-		m.goAlone(false)
+		m.propose(m.alone(false))
 		return nil
 	case e.Rejected:
 		m.log(slog.LevelWarn, "the ticket was granted to the partner, or the witness has restarted")

@@ -24,7 +24,7 @@ type world struct {
 	acked   []copies // by record id
 	reigns  []reign
 	damaged bool   // a disk has failed, or was replaced
-	forced  bool   // an operator has accepted a loss
+	forced  bool   // a promotion has been made where the guarantees do not cover it
 	broken  string // the guarantees that were broken
 }
 
@@ -55,8 +55,9 @@ type record struct {
 // file is the epoch file.
 type file struct {
 	failover.Saved
-	past      Past
-	successor bool
+	past       Past
+	successor  bool
+	completeAt int
 }
 
 type disk struct {
@@ -71,6 +72,7 @@ type node struct {
 	config Config
 	full   bool // it can still write, unless failing is set
 	backup *disk
+	had    int // the length of the log on a disk that it has lost
 	process
 }
 
@@ -82,12 +84,22 @@ type process struct {
 	closing bool
 	expects bool
 
+	surveyed bool // it has looked for another master since its start
+	rival    bool
+	order    *order
+
 	leads   bool
 	partner Conn
 	claim   witness.Ticket // that the machine wants sent
 	answers []Claimed      // of the witness
 	yields  Conn
 	failing int // the next save fails: 1 before it has reached the disk, 2 after that
+}
+
+// order is a promotion that waits for the disk.
+type order struct {
+	replaces int64
+	gone     bool // its caller has been told of a failure
 }
 
 // end is one end of a connection. Its index in world.ends is its [Conn].
@@ -151,6 +163,9 @@ const (
 	loss       = "the master lacks an acknowledged message"
 	stuck      = "nobody could lead after a restart of all"
 	epochTwice = "two masters use one epoch"
+	unfilled   = "a slave leads that has lost its log"
+	unwanted   = "a promotion takes effect after it has failed"
+	overtaken  = "a promotion replaces a master that its operator did not know"
 )
 
 func (w *world) expect(ok bool, broken string) {
@@ -182,7 +197,7 @@ func (w *world) check() {
 			w.acknowledge(n.log, i)
 		}
 	}
-	alone, canLead := 0, w.damaged
+	alone, canLead := 0, w.damaged || len(w.reigns) == 0
 	for i := range w.nodes {
 		n := &w.nodes[i]
 		if n.running && n.m.s.Phase == failover.Alone {
@@ -224,8 +239,43 @@ func (w *world) kill(i int) {
 	w.nodes[i].process = process{}
 }
 
-// restart kills the process, and starts another on d.
+// survey looks for another master. A name server lists one that leads, even if it does not respond.
+func (w *world) survey(i int, responds bool) {
+	n := &w.nodes[i]
+	n.surveyed = true
+	for j := range w.nodes {
+		switch o := &w.nodes[j]; {
+		case j == i || !o.running:
+		case responds:
+			n.rival = false
+			if o.leads || n.m.s.Phase == failover.Starting && o.saved.Heard > n.saved.Heard {
+				_ = w.do(i, Superseded{Master{Epoch: o.saved.Heard}})
+			}
+		case o.leads:
+			n.rival = n.m.s.Phase == failover.Starting
+		}
+	}
+	_ = w.do(i, Surveyed{})
+}
+
+// endWait ends the wait of a starting master. If its successor is down, nothing shows that it was replaced.
+func (w *world) endWait(i int) {
+	n := &w.nodes[i]
+	for j := range w.nodes {
+		if o := &w.nodes[j]; j != i && n.m.s.Phase == failover.Starting && !n.rival && !n.m.s.Rules {
+			w.forced = w.forced || o.saved.Heard > n.saved.Heard || o.file.Heard > n.saved.Heard
+		}
+	}
+	_ = w.do(i, Waited{})
+}
+
+// restart kills the process, and starts another on d, which reaches nobody and leads at once if it may.
 func (w *world) restart(i int, d disk) {
+	w.boot(i, d)
+	w.endWait(i)
+}
+
+func (w *world) boot(i int, d disk) {
 	n := &w.nodes[i]
 	for _, r := range n.log {
 		if !slices.Contains(d.log, r) {
@@ -251,7 +301,8 @@ func (d disk) truncated(end int) disk {
 
 func (w *world) observe(i int) Observation {
 	n := &w.nodes[i]
-	o := Observation{Epoch: n.saved.Heard, Doubtful: n.file != n.saved, Fitness: n.fitness}
+	o := Observation{Epoch: n.saved.Heard, Doubtful: n.file != n.saved, Fitness: n.fitness, Rival: n.rival}
+	o.Incomplete = n.m.s.Follows() && (len(n.log) < n.saved.completeAt || n.saved.past.New && !n.m.s.Rules)
 	o.Disk = failover.State{Saved: n.saved.Saved, Node: n.id, End: int64(len(n.log)), Preferred: i == 0}
 	if len(n.log) > 0 && !w.noEpochs {
 		o.Disk.LastEpoch = n.log[len(n.log)-1].epoch
@@ -276,7 +327,7 @@ func (leave) apply(m *Machine) error {
 	return nil
 }
 
-// do runs a step as the owner of a machine does. For [Follow], the log is cut at fork.
+// do runs a step as the owner of a machine does. For [Follow], fork has where the log is cut, and the end of the master's.
 func (w *world) do(i int, e Event, fork ...int) error {
 	n := &w.nodes[i]
 	_, overdue := e.(late)
@@ -290,6 +341,9 @@ func (w *world) do(i int, e Event, fork ...int) error {
 			if _, adopts := actions[k].(Adopt); adopts {
 				n.leads = false
 				n.disk = n.truncated(fork[0])
+				if n.saved.completeAt = min(n.saved.completeAt, fork[1]); len(n.log) == 0 {
+					n.saved.completeAt = fork[1]
+				}
 			}
 			done.Err = w.perform(i, actions[k])
 		}
@@ -327,22 +381,46 @@ func (w *world) perform(i int, action Action) error {
 		n.claim = a.Ticket
 	case Yield:
 		n.yields = a.Conn
-	case Sync:
+	case Sync, CheckLoss:
 		n.synced = len(n.log)
-	case CheckLoss:
-		w.forced = true
+	case Confirm:
+		if n.order.gone {
+			return errDisk
+		}
 	case SaveLead:
+		if a.Epoch == Promoted {
+			w.promoted(i)
+		}
 		return w.save(i, file{Saved: failover.Saved{Alone: true, Heard: a.Heard}, past: Past{Leader: true}}, a.Epoch)
 	case SavePartner:
 		return w.save(i, file{Saved: a.Saved, past: Past{Follower: true}}, a.Epoch)
 	case SaveFollower:
+		if f.past.New {
+			f.completeAt = 1 // it has heard of a log
+		}
 		f.Alone = false
 		f.Heard = max(f.Heard, a.Master.Epoch)
-		return w.save(i, file{f.Saved, Past{Follower: true}, a.Successor != nil}, SameEpoch)
+		return w.save(i, file{f.Saved, Past{Follower: true}, a.Successor != nil, f.completeAt}, SameEpoch)
 	case Adopt:
-		return w.save(i, file{Saved: a.Saved, past: Past{Follower: true}}, SameEpoch)
+		return w.save(i, file{Saved: a.Saved, past: Past{Follower: true}, completeAt: f.completeAt}, SameEpoch)
 	}
 	return nil
+}
+
+// promoted judges the commit of a promotion. Its operator has accepted the loss of what the node lacks.
+func (w *world) promoted(i int) {
+	n := &w.nodes[i]
+	other := &w.nodes[1-i]
+	w.expect(!n.order.gone, unwanted)
+	w.expect(n.order.replaces == n.saved.Heard, overtaken)
+	w.expect(n.saved.past.New || len(n.log) >= min(n.had, len(other.log)), unfilled)
+	for id := range w.acked {
+		if !slices.ContainsFunc(n.log, func(r record) bool { return r.id == id }) {
+			w.acked[id] = copies{}
+		}
+	}
+	// Nothing stops a partner with a ticket, a successor that is released, or a master that has not been reached.
+	w.forced = w.forced || n.m.s.Rules || other.m.s.Rules || n.saved.successor || other.running && !other.m.s.Follows() || n.failing != 0
 }
 
 func (w *world) save(i int, f file, epoch Beginning) error {
@@ -369,6 +447,7 @@ func (w *world) save(i int, f file, epoch Beginning) error {
 func (w *world) become(i int, b Become) {
 	n := &w.nodes[i]
 	n.leads = b.Role == Leader
+	n.rival = n.rival && b.Role == ReadOnly
 	n.partner = nil
 	n.expects = b.Expects
 	if !n.leads {

@@ -6,8 +6,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -57,13 +55,17 @@ type books struct {
 	w       *world
 	history ledger.History // the audit adds the entries to it
 
-	mu      sync.Mutex // the load writes beside the events
-	entries []*entry
-	waits   time.Time // what is delayed has come by then
-	newest  int64     // epoch of the leaders that clients have met
-	split   bool      // clients went from a leader to an older one: a pair had two masters
-	shocks  []shock
-	led     time.Time // when a leader with sound links was last met
+	mu         sync.Mutex // the load writes beside the events
+	entries    []*entry
+	waits      time.Time // what is delayed has come by then
+	newest     int64     // epoch of the leaders that clients have met
+	split      bool      // clients went from a promoted node to an older master: see twoWriters
+	shocks     []shock
+	underWay   []*entry  // at a promotion
+	promotions int       // that have succeeded
+	harmed     bool      // an event has harmed the links of the leader
+	serving    int64     // the epoch of the leader that the consumer has; 0: none
+	led        time.Time // when a leader with sound links was last met
 }
 
 // failure is a broken promise.
@@ -108,25 +110,12 @@ func (b *books) answer(e *entry, resp *protocol.Command, err error) {
 	default:
 		e.told = refused
 	}
+	b.secondMaster(e)
 	if e.told < alone {
 		return
 	}
 	if at, err := message.ParseID(resp.GetString("msgId")); err == nil {
 		e.pos = at.Pos
-	}
-	b.secondMaster(e)
-}
-
-// secondMaster excuses what a pair with two masters may lose: the old one goes on until it has heard of a promotion, also if it was started
-// again meanwhile. Called with mu held.
-func (b *books) secondMaster(e *entry) {
-	if e.told != alone && b.w.set.topology != async {
-		return
-	}
-	for m := range b.w.promoted {
-		if e.by != m {
-			e.excused = "sent to " + e.by.ID + " after " + m.ID + " was promoted"
-		}
 	}
 }
 
@@ -137,143 +126,6 @@ func (b *books) table(kind, name string, by *machine) {
 	e := &entry{kind: kind, body: name, told: alone, at: time.Now(), by: by, pos: by.Status().Written - 1, synced: true}
 	b.entries = append(b.entries, e)
 	b.secondMaster(e)
-}
-
-// excuse notes that what lies from pos on may be lost: all of it, or what one node alone had.
-func (b *books) excuse(pos int64, onlyAlone bool, why string) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, e := range b.entries {
-		underWay := e.at.IsZero() && e.by != nil // its response may have left already
-		if (e.pos >= pos || underWay) && (e.told == alone || !onlyAlone) && !e.synced && e.excused == "" {
-			e.excused = why
-		}
-	}
-}
-
-// shock is an end of the leader at which it had yet to write down how far it was with delayed messages.
-type shock struct {
-	at    time.Time
-	reach time.Duration // how old the progress may be that is left
-}
-
-const (
-	progressPeriod = 11 * time.Second // delay levels are written down so often
-	flushPeriod    = 11 * time.Second // and the log is flushed so often under ASYNC_FLUSH
-)
-
-func (b *books) shock(at time.Time, reach time.Duration) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.w.set.topology == dual || b.w.set.topology == failover { // a master without its slave can write nothing down
-		for _, m := range b.w.nodes {
-			reach = max(reach, at.Sub(m.met)+progressPeriod)
-		}
-	}
-	if b.w.set.topology == raft { // nor can a leader whose entries do not arrive
-		reach = max(reach, at.Sub(b.led)+progressPeriod)
-	}
-	b.shocks = append(b.shocks, shock{at, reach})
-}
-
-// again reports whether a message that came at a time may come a second time.
-func (b *books) again(e *entry, came time.Time) bool {
-	return e.kind == "delayed" && slices.ContainsFunc(b.shocks, func(s shock) bool {
-		since := s.at.Sub(came)
-		return since >= 0 && since <= s.reach
-	})
-}
-
-// beforeCut excuses what a power cut of a node may take. The node has no network any more.
-func (b *books) beforeCut(m *machine, st replication.Status) {
-	if b.w.set.sync {
-		b.shock(time.Now(), progressPeriod)
-		return
-	}
-	b.shock(time.Now(), progressPeriod+flushPeriod)
-	if st.Durable < st.Written {
-		m.forgot = true
-	}
-	forgetful := 0
-	for _, n := range b.w.nodes {
-		if n.forgot {
-			forgetful++
-		}
-	}
-	why := "power cut of " + m.ID
-	switch b.w.set.topology {
-	case single, async:
-		if st.Role != replication.Follower {
-			b.excuse(st.Durable, false, why)
-		}
-	case dual:
-		b.excuse(st.Durable, forgetful < 2, why)
-	case failover:
-		if forgetful >= 2 || m.mayBeAlone() {
-			b.excuse(st.Durable, false, why)
-		}
-	case raft:
-		if forgetful >= 2 {
-			b.excuse(0, false, why+" and of another node")
-		}
-	}
-}
-
-// beforePromotion excuses what a slave may lack that will lead. It had everything when it met its master last, but for what a power cut has
-// taken since.
-func (b *books) beforePromotion(m *machine) {
-	b.shock(time.Now(), time.Since(m.met)+progressPeriod) // its log may end at any time since they met
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	end := m.Status().Written
-	// A former master that has not followed its successor yet still has what that lacked. Consumers have got the
-	// successor's messages at those offsets.
-	returns := slices.ContainsFunc(b.w.nodes, func(o *machine) bool { return o != m && b.w.promoted[o] })
-	for _, e := range b.entries {
-		if returns && e.by == m && e.told == unknown && e.excused == "" {
-			e.excused = "unconfirmed at " + m.ID + " when it was replaced"
-		}
-		has := e.at.Before(m.met) && e.pos < end
-		if b.split && e.by != m { // two masters have written, and the operator has chosen one of the logs
-			has = false
-		}
-		if !has && e.excused == "" && (e.told == alone || b.w.set.topology == async || m.forgot) {
-			e.excused = "promotion of " + m.ID
-		}
-	}
-}
-
-var promotionLine = regexp.MustCompile(`time=(\S+) level=WARN msg="promoted to master[^"]*" node=(\S+) epoch=\d+ end=(\d+) `)
-
-// excuseEmptied excuses all that was sent before the promotion of a slave which had emptied its log to be filled again,
-// and reports whether there was one. The operator has accepted the loss.
-func (b *books) excuseEmptied() (found bool) {
-	log := b.w.log.String()
-	for _, p := range promotionLine.FindAllStringSubmatch(log, -1) {
-		at, err := time.Parse(time.RFC3339, p[1])
-		emptied := regexp.MustCompile(`empties its log.* node=` + p[2] + ` ends=\d+ begins=` + p[3] + ` `)
-		if before, _, _ := strings.Cut(log, p[0]); err != nil || !emptied.MatchString(before) {
-			continue
-		}
-		found = true
-		for _, e := range b.entries {
-			if e.excused == "" && !e.at.After(at) {
-				e.excused = "promotion of " + p[2] + " with an empty log"
-			}
-		}
-	}
-	return found
-}
-
-var resignationLine = regexp.MustCompile(`time=(\S+) level=WARN msg="this master resigns`)
-
-// noteResignations adds the failovers of a pair to the shocks. Slow disks delay them beyond what an event can expect.
-func (b *books) noteResignations() {
-	for _, line := range resignationLine.FindAllStringSubmatch(b.w.log.String(), -1) {
-		if at, err := time.Parse(time.RFC3339, line[1]); err == nil {
-			b.shocks = append(b.shocks, shock{at, progressPeriod})
-		}
-	}
 }
 
 // meet notes which nodes have everything again.
@@ -292,14 +144,14 @@ func (b *books) meet() {
 		st := m.Status()
 		follows := st.Role == replication.Follower && st.Leader != "" && st.Epoch == lead.Epoch // else it may have as many bytes of its own
 		if m == leader || m.Running() && m != b.w.cutOff && follows && st.Written >= lead.Written {
-			m.forgot, m.met = false, time.Now()
+			m.forgot, m.wiped, m.met = false, false, time.Now()
 		} else {
 			all = false
 		}
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if all && leader == b.w.lastPromoted { // every node has heard of the last promotion, which may outlast its request
+	if all { // every node has heard of the last promotion
 		clear(b.w.promoted)
 	}
 }
@@ -309,7 +161,7 @@ func (b *books) note(leader *machine) {
 	epoch := leader.Status().Epoch
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.split = b.split || epoch < b.newest && b.w.set.topology != failover
+	b.split = b.split || epoch < b.newest && len(b.w.promoted) > 0 && !leader.warned
 	b.newest = max(b.newest, epoch)
 }
 
@@ -328,31 +180,29 @@ func (b *books) read(m *machine, topic string, queue int) (all []message.Record,
 	}
 }
 
-// skipLine matches where an empty queue does not reuse the offsets of a former master: the bucket has them, or that
-// master was filled again from the beginning. The history still finds a lost message.
-var skipLine = regexp.MustCompile(`queues end earlier than in the bucket|empties its log.* begins=0 `)
-
 // audit compares what can be read with what was promised.
 func (b *books) audit() error {
 	leader := b.w.leader()
 	found := ledger.Found{}
-	emptied := b.excuseEmptied()
-	b.noteResignations()
-	resumed := len(b.w.nodes) > 1 && skipLine.MatchString(b.w.log.String())
+	var first [queues]int64
 	for queue := range queues {
 		all, err := b.read(leader, topic, queue)
 		if err != nil {
 			return broken("unreadable", "queue %d at %s: %v", queue, leader.ID, err)
 		}
-		var first int64
-		if (emptied || resumed) && len(all) > 0 {
-			first = all[0].QueueOffset
+		if len(all) > 0 {
+			first[queue] = all[0].QueueOffset
 		}
 		for i, r := range all {
-			if r.QueueOffset != first+int64(i) {
+			if r.QueueOffset != first[queue]+int64(i) {
 				return broken("hole", "queue %d has offset %d at place %d", queue, r.QueueOffset, i)
 			}
 			found.Add(string(r.Body), ledger.Copy{Stored: time.UnixMilli(r.StoreTimestamp)})
+		}
+	}
+	for queue, offset := range first {
+		if offset > 0 && !b.mayBeginAt(queue, offset, func(body string) bool { return len(found[body]) > 0 }) {
+			return broken("hole", "queue %d begins at offset %d", queue, offset)
 		}
 	}
 	owed := ledger.Found{} // to the groups
@@ -455,41 +305,21 @@ func (b *books) committed(m *machine, group string, queue int) (int64, error) {
 	return strconv.ParseInt(resp.GetString("offset"), 10, 64)
 }
 
-// hasTopic reports whether a node has the topic of the messages. A loss may take it, and the next message creates it again.
-func (w *world) hasTopic(m *machine) bool {
-	b := m.Broker()
-	return b != nil && b.Topics.Get(topic) != nil
-}
-
-// returnTime is how soon after a loss a running consumer must be served, so that the broker moves it back.
-const returnTime = 2 * time.Minute
-
 // follow consumes as a member of a group does that stays: it goes on from its own offsets, and commits them now and then.
-// After returnTime without a pull it is restarted.
 func (b *books) follow(ctx context.Context) {
 	next := [queues]int64{}
-	var served [queues]time.Time
 	var committed time.Time
 	for now := range run.Ticks(ctx, 100*time.Millisecond) {
 		leader := b.w.leader()
+		b.watchFailover(leader)
 		if leader == nil {
 			continue
 		}
 		b.note(leader)
 		for queue := range queues {
-			if now.Sub(served[queue]) >= returnTime {
-				from, err := b.committed(leader, stays, queue)
-				if err != nil {
-					continue
-				}
-				next[queue] = from
-			}
 			all, to, err := b.w.clients.Pull(leader, stays, topic, queue, next[queue])
 			if err != nil {
 				continue
-			}
-			if b.w.hasTopic(leader) {
-				served[queue] = now
 			}
 			if len(all) == 0 && to != next[queue] {
 				b.w.log.note("%s moves the consumer that stays in queue %d from %d to %d", leader.ID, queue, next[queue], to)

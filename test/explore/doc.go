@@ -9,7 +9,9 @@
 //	sick_test.go     slow drives, narrow links, and the progress of sends
 //	bucket_test.go   the bucket that nodes upload to
 //	failover_test.go the witness of a pair with automatic failover
+//	promote_test.go  promotions, and a slave with an empty disk
 //	books_test.go    what was promised, and whether it was kept
+//	excuses_test.go  the losses that the manual allows
 //	pop_test.go      consumers of RocketMQ 5
 //	story_test.go    one story from its begin to its judgement, and the shortest that fails
 //	explore_test.go  which stories are played

@@ -119,6 +119,7 @@ var all = []event{
 		return nil
 	}},
 	{"promote other", noOther, (*world).promote},
+	{"wipe slave", noSlaveToWipe, (*world).wipeSlave},
 	{"corrupt", func(*world) string { return "" }, (*world).corrupt},
 	{"fill", func(w *world) string { return cmp.Or(noBucket(w), noLeader(w)) }, (*world).fill},
 	{"switch bucket", noBucket, func(w *world) error { // away, or back
@@ -238,37 +239,6 @@ func (w *world) cutPower(m *machine) {
 	m.Unplug() // so that it acknowledges nothing that the books do not have yet
 	w.books.beforeCut(m, st)
 	m.cut()
-}
-
-// promote has another node lead.
-func (w *world) promote() error {
-	m := w.other()
-	if w.set.topology.failsOver() {
-		peer := m.ID
-		if w.set.topology == failover {
-			peer = m.Status().ID
-		}
-		if leader := w.leader(); leader != nil {
-			resp, err := w.clients.Call(leader, request(protocol.RequestTransferLeader, "peer", peer))
-			w.log.note("the lead is given to %s: %v %v", m.ID, resp, err)
-		}
-		return nil
-	}
-	w.books.beforePromotion(m)
-	w.books.mu.Lock()
-	w.promoted[m] = true
-	earlier := w.lastPromoted
-	w.lastPromoted = m
-	w.books.mu.Unlock()
-	resp, err := w.clients.Call(m, request(protocol.RequestPromoteReplica, "acceptLoss", "true"))
-	w.log.note("%s is promoted: %v %v", m.ID, resp, err)
-	if err == nil && resp.Code != int32(protocol.ResponseSuccess) {
-		w.books.mu.Lock()
-		delete(w.promoted, m)
-		w.lastPromoted = earlier
-		w.books.mu.Unlock()
-	}
-	return nil
 }
 
 // actor does something all the time until it is stopped.

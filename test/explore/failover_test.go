@@ -46,6 +46,9 @@ func (w *world) setApart(yes bool) {
 // expectTakeover notes that the leader is about to lose its link, and cannot replicate its progress with delayed messages.
 func (w *world) expectTakeover() {
 	if w.set.topology.failsOver() {
+		w.books.mu.Lock()
+		w.books.harmed = true
+		w.books.mu.Unlock()
 		// It appends until it resigns, and keeps those records if it leads again.
 		w.books.shock(time.Now().Add(5*time.Second), progressPeriod)
 	}

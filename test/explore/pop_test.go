@@ -33,14 +33,7 @@ type poppers struct {
 
 	mu     sync.Mutex
 	of     map[string]*promised // by the place of a message, and its body
-	given  map[[3]int64]given   // by queue, offset and time of a delivery
 	broken error                // the first promise that was
-}
-
-// given is a message that a node has delivered.
-type given struct {
-	body string
-	by   *machine
 }
 
 // promised is what the group was promised of a message.
@@ -63,7 +56,7 @@ type hand struct {
 }
 
 func newPoppers(w *world) *poppers {
-	return &poppers{w: w, of: map[string]*promised{}, given: map[[3]int64]given{}}
+	return &poppers{w: w, of: map[string]*promised{}}
 }
 
 func (p *poppers) start(seed uint64) {
@@ -231,13 +224,6 @@ func (p *poppers) pop(leader *machine, invisible, poll time.Duration, more ...st
 		at := time.UnixMilli(h.PopTime)
 		p.judge(&got, at, leader)
 		p.mu.Lock()
-		// Two masters that pop in one millisecond give out the same receipt: its acknowledgement ends either message.
-		delivery := [3]int64{int64(got.queue), got.offset, h.PopTime}
-		if twin, ok := p.given[delivery]; ok && twin.by != leader && twin.body != got.body {
-			p.w.books.finish(popGroup, twin.body)
-			p.w.books.finish(popGroup, got.body)
-		}
-		p.given[delivery] = given{got.body, leader}
 		s := p.of[got.place]
 		s.times++
 		if !at.Before(s.at) {

@@ -28,25 +28,24 @@ var (
 
 // world is the nodes of one broker name, and a machine with their clients.
 type world struct {
-	set          switches
-	rng          *rand.Rand
-	cluster      *sim.Cluster
-	nodes        []*machine
-	ended        []*machine        // those that do not run, the first that ended first
-	promoted     map[*machine]bool // slaves that an operator has promoted and of which not all nodes have heard; under the lock of the books
-	lastPromoted *machine          // of these
-	cutOff       *machine          // whose links are cut
-	narrow       *machine          // whose large packets do not reach the other nodes
-	bad          *machine          // whose drive corrupts files
-	clients      *virtual.Client
-	books        *books
-	log          logBuffer
-	sends        sync.WaitGroup // that nobody waits for
-	load         actor          // a producer
-	stays        actor          // a consumer
-	pops         *poppers
-	bucket       bucket
-	apart        bool // see setApart
+	set      switches
+	rng      *rand.Rand
+	cluster  *sim.Cluster
+	nodes    []*machine
+	ended    []*machine        // those that do not run, the first that ended first
+	promoted map[*machine]bool // slaves that an operator has promoted and of which not all nodes have heard; under the lock of the books
+	cutOff   *machine          // whose links are cut
+	narrow   *machine          // whose large packets do not reach the other nodes
+	bad      *machine          // whose drive corrupts files
+	clients  *virtual.Client
+	books    *books
+	log      logBuffer
+	sends    sync.WaitGroup // that nobody waits for
+	load     actor          // a producer
+	stays    actor          // a consumer
+	pops     *poppers
+	bucket   bucket
+	apart    bool // see setApart
 }
 
 // machine is a node with its drive, which outlives its processes.
@@ -62,6 +61,8 @@ type machine struct {
 	logHit   bool            // its log has been corrupted
 	met      time.Time       // when it last had all that the leader had
 	forgot   bool            // a power cut has taken something that the others may count on it for
+	wiped    bool            // it has not had all since it got an empty disk
+	warned   bool            // at its start a name server has listed its successor
 
 	corrupted []string // files, since the last start
 }
@@ -87,7 +88,7 @@ func newWorld(set switches, seed uint64) *world {
 	return w
 }
 
-// spec returns the cluster of a world. It has a name server only as a witness.
+// spec returns the cluster of a world. It has a name server as a witness, and in dual write to list the master.
 func (s switches) spec() sim.Spec {
 	conf := sim.Conf{"maxMessageSize": "16384", "flushDiskType": "ASYNC_FLUSH"}
 	if s.sync {
@@ -102,7 +103,7 @@ func (s switches) spec() sim.Spec {
 	if s.topology == failover {
 		conf.Set("brokerRole=ASYNC_MASTER", "brokerId=-1") // the nodes choose their roles
 	}
-	return sim.Spec{Repl: s.topology.mode().Name, Name: "a", Conf: conf, NoNameServer: s.topology != failover}
+	return sim.Spec{Repl: s.topology.mode().Name, Name: "a", Conf: conf, NoNameServer: s.topology != failover && s.topology != dual}
 }
 
 // mount returns the drive of a new process.
@@ -122,6 +123,7 @@ func (m *machine) start() error {
 	if m.w.set.topology.failsOver() && m.w.leader() == nil { // the last one has lost its majority, and has written nothing down since
 		m.w.books.shock(time.Now(), time.Since(m.w.books.led)+progressPeriod)
 	}
+	m.warned = m.w.listsSuccessor(m)
 	// A start that waits for ever must fail like any other event, so that its story is shrunk.
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()

@@ -72,7 +72,12 @@ func WritePID(home, role, bind string, port int, configFile string) (*PIDFile, e
 	if err != nil {
 		return nil, err
 	}
-	if err := os.MkdirAll(dir, 0o750); err != nil {
+	// Any user may ask whether the units of the packages are ready. The file has nothing that ps does not show.
+	mode := os.FileMode(0o750)
+	if strings.HasPrefix(dir, packagedHomes+"/") {
+		mode = 0o755
+	}
+	if err := os.MkdirAll(dir, mode); err != nil {
 		return nil, err
 	}
 	if configFile != "" {
@@ -91,7 +96,7 @@ func WritePID(home, role, bind string, port int, configFile string) (*PIDFile, e
 		}
 	}
 	name = filepath.Join(dir, name+strconv.Itoa(port)+".pid")
-	f, err := lockFile(name)
+	f, err := lockFile(name, mode&^0o111)
 	if err != nil {
 		return nil, fmt.Errorf("write pid file: %w", err)
 	}
@@ -110,9 +115,9 @@ func WritePID(home, role, bind string, port int, configFile string) (*PIDFile, e
 
 // lockFile creates the file and locks it. The file begins empty, so that no reader finds the number of a killed
 // process in it.
-func lockFile(name string) (*os.File, error) {
+func lockFile(name string, mode os.FileMode) (*os.File, error) {
 	for try := 0; ; try++ {
-		f, err := host.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o640)
+		f, err := host.OpenFile(name, os.O_RDWR|os.O_CREATE, mode)
 		if err != nil {
 			return nil, err
 		}

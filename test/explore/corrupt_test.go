@@ -28,7 +28,7 @@ func (w *world) corrupt() error {
 	m.earlier = m.Disk.KillImage()
 	names := filesBelow(m.earlier, "/store")
 
-	for range 20 {
+	for tries := 0; tries < 20 && len(names) > 0; tries++ {
 		name := names[w.rng.IntN(len(names))]
 		damage := fault.Damages[w.rng.IntN(len(fault.Damages))]
 		if w.rng.IntN(3) == 0 {
@@ -141,6 +141,10 @@ func TestExploreLastCopy(t *testing.T) {
 func (w *world) othersHave(m *machine, name string, b []byte, damage fault.Damage) bool {
 	// What the node appends to a deleted segment may have no other copy.
 	if len(w.nodes) == 1 || damage == fault.Deleted && m.Running() {
+		return false
+	}
+	// A node with a new disk may know no replica yet, and then rightly refuses to start with a log that it cannot read.
+	if m.wiped {
 		return false
 	}
 	// An asynchronous master does not wait for its slave after a power cut, so the slave's copy of the end is truncated.

@@ -309,12 +309,20 @@ func (b *books) committed(m *machine, group string, queue int) (int64, error) {
 func (b *books) follow(ctx context.Context) {
 	next := [queues]int64{}
 	var committed time.Time
+	reached := time.Now()
 	for now := range run.Ticks(ctx, 100*time.Millisecond) {
 		leader := b.w.leader()
 		b.watchFailover(leader)
+		if leader == nil && b.w.cutOff == nil {
+			reached = now // the time begins with the next leader
+		}
 		if leader == nil {
 			continue
 		}
+		if now.Sub(reached) > returnTime && !b.restart(leader, &next) {
+			continue
+		}
+		reached = now
 		b.note(leader)
 		for queue := range queues {
 			all, to, err := b.w.clients.Pull(leader, stays, topic, queue, next[queue])

@@ -40,7 +40,8 @@ var (
 	lagAfterCut  = quote("A slave that was in sync has every message that got `SEND_OK`, apart from W if it has lost power since.")
 	twoWriters   = quote("A master that is cut off from its successor accepts sends until they meet, and those are truncated then.")
 
-	// These two have no entry to name them: see mayBeginAt and shock.
+	// These have no entry to name them: see restart, mayBeginAt and shock.
+	_ = quote("A running consumer is moved there only if it pulls from the current leader within two minutes.")
 	_ = quote("A queue that has lost all its messages in a promotion may continue after their offsets.")
 	_ = quote("every 10 s (`flushDelayOffsetInterval`); with failover: 1 s | later progress: messages come again")
 )
@@ -240,4 +241,20 @@ func (b *books) watchFailover(leader *machine) {
 		b.shocks = append(b.shocks, shock{time.Now(), progressPeriod})
 	}
 	b.serving = epoch
+}
+
+// returnTime is a little less than the manual's, which begins with the takeover.
+const returnTime = 110 * time.Second
+
+// restart begins the consumer that stays again at its committed offsets, after an event has kept it from the leader for
+// returnTime. It reports whether that has worked.
+func (b *books) restart(leader *machine, next *[queues]int64) bool {
+	for queue := range queues {
+		from, err := b.committed(leader, stays, queue)
+		if err != nil {
+			return false
+		}
+		next[queue] = from
+	}
+	return true
 }

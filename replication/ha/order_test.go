@@ -108,3 +108,14 @@ func TestIncompleteSlave(t *testing.T) {
 	_, err = b.start().s.Promote(t.Context(), true)
 	require.NoError(t, err)
 }
+
+// Proves that a slave which has lost its log, and has kept its epoch file, is incomplete too.
+func TestSlaveWithoutItsLog(t *testing.T) {
+	t.Parallel()
+	_, a, b := caughtUpPair(t)
+	a.crash(0)
+	b.close()
+	require.NoError(t, b.heap.RemoveAll("/s/commitlog"))
+	_, err := b.start().s.Promote(t.Context(), true)
+	require.ErrorContains(t, err, "--accept-incomplete")
+}

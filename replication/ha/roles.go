@@ -106,7 +106,8 @@ func (s *Service) observe() role.Observation {
 	o.Rival = s.lookout.rival.Load() != nil || st.Rules && st.Phase == failover.Waiting && s.objection() != nil
 	// With automatic failover a node that has met no other may be the first of its name.
 	unmet := s.rec.Group == 0 && o.Disk.End == 0 && !s.mStock && (!st.Rules || o.Disk.Heard > 0)
-	o.Incomplete = st.Follows() && (o.Disk.End < s.rec.CompleteAt || unmet)
+	emptied := s.rec.Lost && o.Disk.End == 0 // its log had a disk of its own
+	o.Incomplete = st.Follows() && (o.Disk.End < s.rec.CompleteAt || unmet || emptied)
 	return o
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -89,6 +90,9 @@ func TestNameBelongsToOneLog(t *testing.T) {
 					return conflict != nil && strings.Contains(conflict[0].What, "health --forget")
 				})
 			}
+			labtest.Never(t, 7*time.Second, "the name is taken in a restart", func() bool {
+				return slices.ContainsFunc(second.nodes, func(b *Broker) bool { return b.register.Conflict() == nil })
+			})
 			waiting := connectAs(t, second.nodes[second.leader()], "root", "r")
 			require.Contains(t, waiting.refused(sendRequest("T", 0, "x"), protocol.ResponseServiceNotAvailable), "is kept for")
 			for i := range first.nodes {

@@ -6,6 +6,7 @@ import (
 	"net"
 	"path"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"rmq/internal/lab/labtest"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
+	"rmq/replication"
 )
 
 // connectFrom is connect for a client at another address.
@@ -111,7 +113,11 @@ func startFar(t *testing.T, host, other string, more ...string) (*Broker, *labte
 		},
 		Dial: func(_ context.Context, addr string) (net.Conn, error) {
 			_, port, _ := net.SplitHostPort(addr)
-			return net.Dial("tcp", net.JoinHostPort("127.0.0.1", port))
+			c, err := net.Dial("tcp", net.JoinHostPort("127.0.0.1", port))
+			if err != nil {
+				return nil, err
+			}
+			return &labtest.ConnFrom{Conn: c, Host: other}, nil
 		},
 	}), log
 }
@@ -169,4 +175,24 @@ func TestUsersKeepNewSlavesOut(t *testing.T) {
 	slave, log := startFarSlave(t, master)
 	require.Eventually(t, func() bool { return len(lines(log, "haStockPeers")) > 0 }, eventually, time.Millisecond)
 	require.Zero(t, slave.node.Store.Max())
+}
+
+// Proves that a broker without a written role does not follow a promoted slave whose host may not change it, and one with a role does.
+func TestPromotedStranger(t *testing.T) {
+	t.Parallel()
+	for role, follows := range map[string]bool{"brokerId=0": false, "brokerRole=ASYNC_MASTER": true, "anonymousAdminFrom=" + slaveHost: true} {
+		keys := []string{role, "storePathRootDir=" + t.TempDir(), "listenPort=" + strconv.Itoa(ports(t))}
+		master, _ := startFar(t, masterHost, slaveHost, keys...)
+		slave, _ := startFarSlave(t, master)
+		connectFrom(t, master, "127.0.0.1").send("T", 0, "x")
+		until(t, "the slave has all", func() bool { return slave.node.Store.Max() == master.node.Store.Max() })
+		require.NoError(t, stopBroker(master))
+		connectFrom(t, slave, "127.0.0.1").ask(request(protocol.RequestPromoteReplica, "acceptLoss", "true"), nil)
+
+		master, _ = startFar(t, masterHost, slaveHost, keys...)
+		until(t, role, func() bool {
+			st := master.node.Store.Status()
+			return follows && st.Role == replication.Follower || !follows && strings.Contains(st.Why, "may not replace this one")
+		})
+	}
 }

@@ -327,7 +327,7 @@ func (w *situation) key(seed maphash.Seed) uint64 {
 		write(&h, n.answers...)
 	}
 	write(&h, w.left, w.run, w.tickets)
-	write(&h, w.excused, w.forced, w.damaged, w.broken != "")
+	write(&h, w.excused, w.byHand, w.forced, w.damaged, w.broken != "")
 	write(&h, w.grants...)
 	write(&h, w.acked...)
 	return h.Sum64()

@@ -24,6 +24,7 @@ type world struct {
 	acked   []copies // by record id
 	reigns  []reign
 	damaged bool   // a disk has failed, or was replaced
+	byHand  bool   // an operator has promoted a node, of which no witness has a record
 	forced  bool   // a promotion has been made where the guarantees do not cover it
 	broken  string // the guarantees that were broken
 }
@@ -258,11 +259,12 @@ func (w *world) survey(i int, responds bool) {
 	_ = w.do(i, Surveyed{})
 }
 
-// endWait ends the wait of a starting master. If its successor is down, nothing shows that it was replaced.
+// endWait ends the wait of a starting master. If an operator has promoted its successor, and that is down, nothing shows that
+// it was replaced. DURABILITY.md: "it leads if it finds none".
 func (w *world) endWait(i int) {
 	n := &w.nodes[i]
 	for j := range w.nodes {
-		if o := &w.nodes[j]; j != i && n.m.s.Phase == failover.Starting && !n.rival && !n.m.s.Rules {
+		if o := &w.nodes[j]; j != i && n.m.s.Phase == failover.Starting && !n.rival && w.byHand {
 			w.forced = w.forced || o.saved.Heard > n.saved.Heard || o.file.Heard > n.saved.Heard
 		}
 	}
@@ -411,6 +413,7 @@ func (w *world) perform(i int, action Action) error {
 func (w *world) promoted(i int) {
 	n := &w.nodes[i]
 	other := &w.nodes[1-i]
+	w.byHand = true
 	w.expect(!n.order.gone, unwanted)
 	w.expect(n.order.replaces == n.saved.Heard, overtaken)
 	w.expect(n.saved.past.New || len(n.log) >= min(n.had, len(other.log)), unfilled)

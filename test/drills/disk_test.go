@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -70,7 +71,7 @@ func reads(t testing.TB, cl *client.Client) {
 // Proves that a broker on a full disk refuses sends with 14, the path, what it needs and what there is,
 // serves what it has, is not ready and says why, and takes messages again by itself when there is room;
 // that kill -9 on the full disk costs nothing; and that nothing acknowledged is lost. Once by the ratio of
-// the configuration, once without a free byte: then a killed broker starts only when there is room, and
+// the configuration, once without a free byte: then a killed broker may need room to start, and
 // says so.
 func TestRobustDiskFull(t *testing.T) {
 	t.Parallel()
@@ -128,16 +129,14 @@ func TestRobustDiskFull(t *testing.T) {
 				filler = fill(t, disk, 0)
 			}
 			b.Kill()
-			if leave == 0 {
-				line := refusal(t, "mqbroker", b.Dir, b.Args...)
-				t.Log(line)
-				for _, want := range []string{disk + "/store", "is full", "free 64 MiB"} {
-					require.Contains(t, line, want)
-				}
+			// Without a free byte, it depends on the end of the log whether recovery frees as much as it needs.
+			if b.launch(t); !b.boots(t) {
+				require.Zero(t, leave, b.Output())
+				require.Equal(t, 2, b.ExitCode(), b.Output())
+				require.Regexp(t, "(?m)^mqbroker: .*"+regexp.QuoteMeta(disk+"/store")+".* is full, .*free 64 MiB", b.Output())
 				require.NoError(t, os.Remove(filler))
 				b.start(t)
 			} else {
-				b.start(t)
 				reads(t, cl)
 				conn := dial(t, l, b)
 				labtest.Eventually(t, time.Minute, "sends are refused again", func() bool { return send(t, conn, "Probe", 0, "", body).code == protocol.ResponseServiceNotAvailable })

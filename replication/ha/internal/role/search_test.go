@@ -274,9 +274,10 @@ func (w *situation) recovered() bool {
 			fitLeaders++
 		}
 	}
-	automatic := w.nodes[0].config.Failover && w.nodes[1].config.Failover && !w.excused
+	both := w.nodes[0].config.Failover && w.nodes[1].config.Failover
+	automatic := both && !w.excused
 	plain := !w.nodes[0].config.Failover && !w.nodes[1].config.Failover
-	unfounded := len(w.reigns) == 0 && !(w.nodes[0].config.Failover && w.nodes[1].config.Failover)
+	unfounded := len(w.reigns) == 0 && !both
 	return leaders <= 1 && (fitLeaders == 1 || fit == 0 || down > 0 && !automatic || plain && w.excused || w.damaged || unfounded)
 }
 

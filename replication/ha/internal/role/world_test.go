@@ -259,12 +259,12 @@ func (w *world) survey(i int, responds bool) {
 	_ = w.do(i, Surveyed{})
 }
 
-// endWait ends the wait of a starting master. If an operator has promoted its successor, and that is down, nothing shows that
-// it was replaced. DURABILITY.md: "it leads if it finds none".
+// endWait ends the wait of a starting master. Without failover, or after a promotion by hand, nothing shows that a silent node
+// has a newer log. DURABILITY.md: "it leads if it finds none".
 func (w *world) endWait(i int) {
 	n := &w.nodes[i]
 	for j := range w.nodes {
-		if o := &w.nodes[j]; j != i && n.m.s.Phase == failover.Starting && !n.rival && w.byHand {
+		if o := &w.nodes[j]; j != i && n.m.s.Phase == failover.Starting && !n.rival && (!n.m.s.Rules || w.byHand) {
 			w.forced = w.forced || o.saved.Heard > n.saved.Heard || o.file.Heard > n.saved.Heard
 		}
 	}

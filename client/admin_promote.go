@@ -85,7 +85,7 @@ func (a *Admin) describeSwitchOver(ctx context.Context, addr string, r *protocol
 		return fmt.Errorf("%s has switched over, but: %w", r.Master, err)
 	}
 	for _, e := range epochs.EpochList {
-		r.Epoch, r.End, r.LastSeen = int64(e.Epoch), e.StartOffset, e.StartOffset
+		r.Epoch, r.End, r.LastSeen = e.Epoch, e.StartOffset, e.StartOffset
 	}
 	return nil
 }

@@ -176,8 +176,8 @@ func (l *lookout) judge(g *sighting, starting bool) (*role.Master, *rival, error
 	} else {
 		twin = twin && (g.End > me.End || g.End == me.End && g.Client < s.o.Client)
 	}
-	leadsToo := func(format string, args ...any) *rival {
-		return &rival{client: g.Client, seen: true, why: g.Client + " is the master too" + fmt.Sprintf(format, args...)}
+	leadsToo := func(advice string) *rival {
+		return &rival{client: g.Client, seen: true, why: g.Client + " is the master too" + advice}
 	}
 
 	switch {

@@ -7,6 +7,7 @@ import (
 	"crypto/subtle"
 	"fmt"
 	"strings"
+	"unicode/utf8"
 
 	"rmq/internal/config"
 )
@@ -16,7 +17,7 @@ type passwords [][sha256.Size]byte
 
 // readPasswords reads a file with lines name:password. It skips blank lines and those that begin with #.
 func readPasswords(name string) (passwords, error) {
-	text, err := config.ReadText(name)
+	text, err := config.ReadText(name, config.HashComments)
 	if err != nil {
 		return nil, err
 	}
@@ -31,6 +32,9 @@ func readPasswords(name string) (passwords, error) {
 		user, password, ok := strings.Cut(line, ":")
 		if !ok || user == "" || password == "" {
 			return nil, fmt.Errorf("%s:%d: write name:password", name, n)
+		}
+		if strings.ContainsRune(line, utf8.RuneError) { // a # begins no comment inside a password
+			return nil, fmt.Errorf("%s:%d: the text is not UTF-8: save the file as UTF-8", name, n)
 		}
 		all = append(all, sha256.Sum256([]byte(line)))
 	}

@@ -54,7 +54,7 @@ type declaredGroup struct {
 
 // readDeclared reads the file of apply, and the passwords that it refers to.
 func readDeclared(file string) (*declared, error) {
-	text, err := config.ReadText(file)
+	text, err := config.ReadText(file, config.HashComments)
 	if err != nil {
 		return nil, usage("%v", err)
 	}

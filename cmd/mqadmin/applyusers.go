@@ -30,7 +30,7 @@ type declaredRight struct {
 }
 
 func (u *declaredUser) readPassword() error {
-	text, err := config.ReadText(u.PasswordFile)
+	text, err := config.ReadText(u.PasswordFile, config.NoComments)
 	if err != nil {
 		return fmt.Errorf("the passwordFile of user %s: %w", u.Name, err)
 	}

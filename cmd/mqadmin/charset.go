@@ -28,9 +28,6 @@ func (c charset) decode(text []byte) []byte {
 	if c.Encoding == nil {
 		return text
 	}
-	out, err := c.NewDecoder().Bytes(text)
-	if err != nil {
-		return text
-	}
+	out, _ := c.NewDecoder().Bytes(text) // it rejects nothing
 	return out
 }

@@ -86,7 +86,7 @@ func (l listed) addUser(u protocol.UserInfo, acl protocol.ACLInfo) error {
 
 // readTopicNames reads a file with one topic a line, and returns each once. A word that begins with # begins a comment.
 func readTopicNames(file string) (topics []string, err error) {
-	text, err := config.ReadText(file)
+	text, err := config.ReadText(file, config.HashComments)
 	if err != nil {
 		return nil, usage("%v", err)
 	}
@@ -115,7 +115,7 @@ func readTopicNames(file string) (topics []string, err error) {
 
 // read returns the entries of a file, and their names. table is the name of the list in a file of exportMetadata.
 func (s settings[T]) read(t *tool, file, table string) (names []string, entries []entry, err error) {
-	text, err := config.ReadText(file)
+	text, err := config.ReadText(file, config.NoComments)
 	if err != nil {
 		return nil, nil, usage("%v", err)
 	}

@@ -43,7 +43,7 @@ func (a *plainAccount) UnmarshalYAML(n *yaml.Node) error {
 
 // readPlainACL reads all documents of a file.
 func readPlainACL(file string) (all plainACL, err error) {
-	text, err := config.ReadText(file)
+	text, err := config.ReadText(file, config.HashComments)
 	if err != nil {
 		return all, &usageError{err}
 	}

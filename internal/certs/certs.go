@@ -240,7 +240,7 @@ func (w *watched) load() error {
 
 	next := &loaded{}
 	if w.Trust != "" {
-		text, err := config.ReadText(w.Trust)
+		text, err := config.ReadText(w.Trust, config.PEMComments)
 		if err != nil {
 			return fmt.Errorf("%s: %w", w.TrustName, err)
 		}
@@ -277,11 +277,11 @@ func (w *watched) pair() (*tls.Certificate, error) {
 		return nil, fmt.Errorf("%s and %s belong together: name both files", w.CertName, w.KeyName)
 	}
 
-	cert, err := config.ReadText(w.Cert)
+	cert, err := config.ReadText(w.Cert, config.PEMComments)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", w.CertName, err)
 	}
-	key, err := config.ReadText(w.Key)
+	key, err := config.ReadText(w.Key, config.PEMComments)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", w.KeyName, err)
 	}

@@ -101,7 +101,7 @@ func (w *watched) judge(pair *tls.Certificate) verdict {
 
 // peerChains verifies a certificate with the CAs of PeerTrust.
 func (w *watched) peerChains(pair *tls.Certificate) ([][]*x509.Certificate, error) {
-	text, err := config.ReadText(w.PeerTrust)
+	text, err := config.ReadText(w.PeerTrust, config.PEMComments)
 	if err != nil {
 		return nil, err
 	}

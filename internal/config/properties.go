@@ -2,7 +2,6 @@ package config
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"iter"
 	"strconv"
@@ -18,10 +17,7 @@ type Property struct {
 	Line       int // where it begins, from 1
 }
 
-const (
-	javaBlanks = " \t\f"
-	utf8Mark   = "\xef\xbb\xbf"
-)
+const utf8Mark = "\xef\xbb\xbf"
 
 // ParseProperties reads text the way java.util.Properties does: lines end in LF, CRLF or CR; # and !
 // begin a comment; a backslash at the end continues a line; keys end at =, : or a blank; \t \n \r \f
@@ -29,11 +25,11 @@ const (
 // to it. A key may come more than once, and all of them are returned in order.
 //
 // It differs where Java would misread text that people save and paste:
-//   - Text is UTF-8. A line that is not valid UTF-8 is read as Windows-1252, which includes Latin-1.
+//   - Text is UTF-8. Other bytes become U+FFFD.
 //   - Blanks of every kind count as blanks, also after the backslash that continues a line.
 //   - The full-width forms of = : # and ! count as these characters.
 //
-// A half of a surrogate pair becomes U+FFFD. The only errors are a \u without four hex digits, and UTF-16.
+// A half of a surrogate pair becomes U+FFFD. The only error is a \u without four hex digits.
 func ParseProperties(text []byte) ([]Property, error) {
 	var props []Property
 	err := eachLine(text, func(number int, line rawLine) error {
@@ -52,44 +48,16 @@ func ParseProperties(text []byte) ([]Property, error) {
 type rawLine struct {
 	key, value string
 	blank      bool // a blank precedes the value
-	utf8       bool // every line of the text is UTF-8
 }
 
 // eachLine calls f with the lines that set something, and the number of the first line of each.
 func eachLine(text []byte, f func(number int, line rawLine) error) error {
-	text, marked := bytes.CutPrefix(text, []byte(utf8Mark))
-	if bytes.HasPrefix(text, []byte("\xfe\xff")) || bytes.HasPrefix(text, []byte("\xff\xfe")) {
-		return errUTF16
-	}
-	if bytes.IndexByte(text, 0) >= 0 {
-		return errors.New("there are zero bytes in it: it is no text, or UTF-16: save it as UTF-8")
-	}
-
-	isUTF8 := !marked && utf8.Valid(text)
-	lines := splitLines(string(text))
-	for i, line := range lines {
-		lines[i] = decodeLine(line, marked)
-	}
-
-	for first, s := range logicalLines(lines) {
-		line := cutKey(s)
-		line.utf8 = isUTF8
-		if err := f(first+1, line); err != nil {
+	for first, s := range logicalLines(splitLines(decode(text))) {
+		if err := f(first+1, cutKey(s)); err != nil {
 			return fmt.Errorf("line %d: %w", first+1, err)
 		}
 	}
 	return nil
-}
-
-// decodeLine returns a line as UTF-8. marked says that its text begins with the mark of UTF-8.
-func decodeLine(line string, marked bool) string {
-	switch {
-	case utf8.ValidString(line):
-		return line
-	case marked:
-		return strings.ToValidUTF8(line, "\uFFFD")
-	}
-	return fromWindows(line)
 }
 
 // splitLines cuts s after each LF, CRLF and CR.
@@ -156,7 +124,7 @@ func Rewrite(text []byte, changes []Change) ([]byte, error) {
 	rest, marked := bytes.CutPrefix(text, []byte(utf8Mark))
 	lines := splitLines(string(rest))
 	continued := func(line string) bool {
-		return continues(strings.TrimRight(decodeLine(line, marked), "\r\n"))
+		return continues(strings.TrimRight(line, "\r\n"))
 	}
 	var appended []byte
 	for _, c := range changes {

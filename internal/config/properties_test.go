@@ -32,10 +32,8 @@ func TestParseProperties(t *testing.T) {
 		{"escapes", `a\=b\:c\ d=\t\n\r\f\q\"\\`, []config.Property{{"a=b:c d", "\t\n\r\fq\"\\", 1}}},
 		{"unicode", `a=\u4E2d\u6587\uD83D\uDE00\uD83Dx`, []config.Property{{"a", "中文😀\uFFFDx", 1}}},
 		{"unicode key", `\u0061=1`, []config.Property{{"a", "1", 1}}},
-		{"latin-1", "a=\xe9\nb=\xe9\\t\xff", []config.Property{{"a", "é", 1}, {"b", "é\tÿ", 2}}},
 		{"UTF-8 without its mark", "a=é\nb=数据", []config.Property{{"a", "é", 1}, {"b", "数据", 2}}},
 		{"UTF-8 below a line that is not", "# \xe9\na=é", []config.Property{{"a", "é", 2}}},
-		{"quotes of Windows", "a=\x93x\x94", []config.Property{{"a", "“x”", 1}}},
 		{"blanks of web pages", "\u00a0a\u3000=\u00a01\n\u200bb\u00a02\n\u2003# c\n\u3000\n", []config.Property{{"a", "1", 1}, {"b", "2", 2}}},
 		{"full width", "a＝1\nb：2\n＃ c=3\n", []config.Property{{"a", "1", 1}, {"b", "2", 2}}},
 		{"a blank behind the backslash", "a=1,\\ \n2\\\u00a0\n3\nb=4\\\\ \n", []config.Property{{"a", "1,23", 1}, {"b", `4\ `, 4}}},
@@ -59,11 +57,9 @@ func TestParseProperties(t *testing.T) {
 // Proves that what is no property file says so, with its line.
 func TestParsePropertiesErrors(t *testing.T) {
 	for text, want := range map[string]string{
-		"a=1\nb=\\u12":    `line 2: "\\u12" has fewer than four digits after \u`,
-		"a=\\u12g4":       `line 1: "\\u12g4" has no four hex digits after \u`,
-		"a=\\u+123":       `line 1: "\\u+123" has no four hex digits after \u`,
-		"\xff\xfea\x00=1": "the text is UTF-16: save it as UTF-8 or Latin-1",
-		"a\x00=\x001\x00": "there are zero bytes in it: it is no text, or UTF-16: save it as UTF-8",
+		"a=1\nb=\\u12": `line 2: "\\u12" has fewer than four digits after \u`,
+		"a=\\u12g4":    `line 1: "\\u12g4" has no four hex digits after \u`,
+		"a=\\u+123":    `line 1: "\\u+123" has no four hex digits after \u`,
 	} {
 		_, err := config.ParseProperties([]byte(text))
 		require.EqualError(t, err, want)
@@ -106,7 +102,7 @@ func FuzzRewrite(f *testing.F) {
 	f.Add([]byte("a=1\r\n# b\nb=2\\\n 3\na=4"), "a", "x y")
 	f.Add([]byte("\xef\xbb\xbfk=\\"), "b", " ")
 	f.Add([]byte("a=1\\\r"), "b", "2")
-	f.Add([]byte("a=1\\\xa0"), "b", "2") // a blank of Windows-1252
+	f.Add([]byte("a=1\\\xa0"), "b", "2")
 	f.Add([]byte("a=1\\\xa0\nb=2"), "a", "3")
 	f.Fuzz(func(t *testing.T, text []byte, key, value string) {
 		key, value = strings.ToValidUTF8(key, ""), strings.ToValidUTF8(value, "")

@@ -1,17 +1,12 @@
 package config
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
-	"os"
 	"reflect"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 )
-
-var errUTF16 = errors.New("the text is UTF-16: save it as UTF-8 or Latin-1")
 
 // isBlank reports whether r separates words or cannot be seen at all. Web pages and word processors put such
 // characters round text.
@@ -90,47 +85,6 @@ func describe(r, to rune) string {
 	return fmt.Sprintf("%c (U+%04X) instead of %c", r, r, to)
 }
 
-// windows are the characters 0x80 to 0x9F of Windows-1252. Latin-1 has none there that a file would contain.
-var windows = []rune("€\u0081‚ƒ„…†‡ˆ‰Š‹Œ\u008dŽ\u008f\u0090‘’“”•–—˜™š›œ\u009džŸ")
-
-func fromWindows(s string) string {
-	var b strings.Builder
-	for _, c := range []byte(s) {
-		r := rune(c)
-		if 0x80 <= r && r < 0xA0 {
-			r = windows[r-0x80]
-		}
-		b.WriteRune(r)
-	}
-	return b.String()
-}
-
-// ReadText reads a file that people write, such as one with passwords. It returns UTF-8 with plain blanks, and without
-// a byte order mark or other invisible characters. A bare CR ends a line, and becomes LF.
-func ReadText(name string) ([]byte, error) {
-	text, err := os.ReadFile(name)
-	if err != nil {
-		return nil, err
-	}
-	if bytes.HasPrefix(text, []byte("\xfe\xff")) || bytes.HasPrefix(text, []byte("\xff\xfe")) {
-		return nil, fmt.Errorf("%s: %w", name, errUTF16)
-	}
-	if !utf8.Valid(text) {
-		text = []byte(fromWindows(string(text)))
-	}
-	for i, c := range text {
-		if c == '\r' && !bytes.HasPrefix(text[i+1:], []byte("\n")) {
-			text[i] = '\n'
-		}
-	}
-	return bytes.Map(func(r rune) rune {
-		if r > 0x80 && isBlank(r) {
-			return typed(r)
-		}
-		return r
-	}, text), nil
-}
-
 // Typed replaces look-alikes of ASCII characters in text, such as a list of addresses, by those characters.
 func Typed(text string) string { return strings.Map(typed, text) }
 
@@ -146,21 +100,6 @@ func Dash(word string) string {
 		return "-" + name
 	}
 	return "--" + name
-}
-
-// Misread decodes UTF-8 text as Latin-1, as Java and releases up to 0.1 do. They named directories and clusters that
-// way.
-func Misread(s string) string {
-	var b strings.Builder
-	for _, c := range []byte(s) {
-		b.WriteRune(rune(c))
-	}
-	return b.String()
-}
-
-// SameName reports whether a and b are one name, either of which an earlier release may have read as Latin-1.
-func SameName(a, b string) bool {
-	return a == b || a == Misread(b) || b == Misread(a)
 }
 
 // visible escapes the characters that a terminal does not show.

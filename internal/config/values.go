@@ -60,18 +60,18 @@ func FileSettings(name string, text []byte) ([]Setting, error) {
 	}
 	var settings []Setting
 	err := eachLine(text, func(number int, line rawLine) error {
-		p, err := line.property(line.withoutComment())
+		value := line.withoutComment()
+		if !isText(line.key + value) {
+			return errNotUTF8
+		}
+		p, err := line.property(value)
 		if err != nil {
 			return err
 		}
 		s := Setting{Key: p.Key, Value: p.Value, From: FromFile(name, number)}
 
 		// Also keep what Java makes of the line: Review.Absolute looks for files under that name.
-		java := line.value
-		if line.utf8 {
-			java = Misread(java)
-		}
-		if p, err = line.property(java); err == nil && p.Value != s.Value {
+		if p, err = line.property(Misread(line.value)); err == nil && p.Value != s.Value {
 			s.Java, _ = clean(p.Value)
 		}
 		settings = append(settings, s)
@@ -85,12 +85,15 @@ func FileSettings(name string, text []byte) ([]Setting, error) {
 
 // TextSettings reads properties that came over the wire, in UTF-8.
 func TextSettings(from Origin, text []byte) ([]Setting, error) {
-	props, err := ParseProperties(append([]byte(utf8Mark), text...))
+	props, err := ParseProperties(text)
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", from, err)
 	}
 	settings := make([]Setting, len(props))
 	for i, p := range props {
+		if !isText(p.Key + p.Value) {
+			return nil, fmt.Errorf("read %s: line %d is not UTF-8", from, p.Line)
+		}
 		settings[i] = Setting{Key: p.Key, Value: p.Value, From: from}
 	}
 	return settings, nil

@@ -9,9 +9,6 @@ import (
 	"sync"
 	"unicode"
 	"unicode/utf8"
-
-	"golang.org/x/text/encoding/charmap"
-	"golang.org/x/text/encoding/simplifiedchinese"
 )
 
 // The columns, in the order of Header.
@@ -115,7 +112,7 @@ func findHeader(path string) (best header, err error) {
 		}
 	}
 	if best.score() == 0 {
-		return header{}, fmt.Errorf("%s is not a trace: save it as CSV, with a header such as %s in line 1", path, Header)
+		return header{}, fmt.Errorf("%s is not a trace: save it as CSV UTF-8, with a header such as %s in line 1", path, Header)
 	}
 	return best, best.check()
 }
@@ -124,7 +121,7 @@ func parseHeader(line []byte, separator byte) header {
 	fields := split(nil, line, separator)
 	h := header{text: string(line), separator: separator, width: usedWidth(fields)}
 	for place, field := range fields[:h.width] {
-		title := decodeTitle(field)
+		title := string(field)
 		column, rank := columnOf(title)
 		switch c := &h.columns[column]; {
 		case rank > c.rank:
@@ -134,21 +131,6 @@ func parseHeader(line []byte, separator byte) header {
 		}
 	}
 	return h
-}
-
-// decodeTitle also reads the code pages in which German and Chinese Excel save: Windows-1252 and GBK.
-func decodeTitle(field []byte) string {
-	title := string(field)
-	// Some words in GBK are valid UTF-8 too, so a title that has a meaning decides.
-	if decoded, err := simplifiedchinese.GBK.NewDecoder().String(title); err == nil && decoded != title {
-		if _, rank := columnOf(decoded); rank != unrelated {
-			return decoded
-		}
-	}
-	if !utf8.ValidString(title) {
-		title, _ = charmap.Windows1252.NewDecoder().String(title) // it maps every byte
-	}
-	return title
 }
 
 func (h *header) score() (sum int) {
@@ -163,6 +145,10 @@ func (h *header) score() (sum int) {
 }
 
 func (h *header) check() error {
+	// A title that cannot be read may be that of a column which would silently be left out.
+	if !utf8.ValidString(h.text) {
+		return badLine(h.line, "the header is not UTF-8: save the file as CSV UTF-8")
+	}
 	for column, c := range h.columns {
 		switch {
 		case c.rival != "":
@@ -195,7 +181,7 @@ func columnOf(title string) (column, rank int) {
 // lettersOf turns "Store Time [ms]" into storetimems, and Kibana's topic.keyword into topic.
 func lettersOf(title string) string {
 	return strings.Map(func(c rune) rune {
-		if unicode.IsLetter(c) || unicode.IsDigit(c) || c == utf8.RuneError {
+		if unicode.IsLetter(c) || unicode.IsDigit(c) {
 			return unicode.ToLower(c)
 		}
 		return -1

@@ -31,8 +31,8 @@ var exports = map[string]string{
 "0,25","1024","a","3","p"
 "0,25","7","b",,"q"
 "1500,25","1000000","a","2","q"`,
-	"German Excel":   "Zeit [s];Gr\xf6\xdfe;Thema;Partition;Produzent\n1,000;1.024;\xe4;3;p\n1,000;7;\xf6;0;q\n2,500;1.000.000;\xe4;2;q\n",
-	"Chinese Excel":  strings.Replace(sample, "time_ms,size_bytes", "\xca\xb1\xbc\xe4(\xba\xc1\xc3\xeb),\xb4\xf3\xd0\xa1", 1),
+	"German Excel":   "Zeit [s];Größe;Thema;Partition;Produzent\n1,000;1.024;\xe4;3;p\n1,000;7;\xf6;0;q\n2,500;1.000.000;\xe4;2;q\n",
+	"Chinese Excel":  strings.Replace(sample, "time_ms,size_bytes", "时间(毫秒),大小", 1),
 	"three decimals": "time_ms;size;topic;queue;producer\n1.000;1024.000;a;3.000;p\n1.000;7.000;b;0.000;q\n1501.000;1000000.000;a;2.000;q\n",
 	"appended":       Header + "\n0,1024,a,3,p\n1500,1000000,a,2,q\n" + Header + "\n0,7,b,0,q\n",
 	"bodies":         Header + ",body\n0,1024,a,3,p,\"x\"\"\n9,9,c,1,r,\"\n0,7,b,0,q,\n1500,1000000,a,2,q,\"\r\n\"",

@@ -98,12 +98,13 @@ func TestBadLines(t *testing.T) {
 		require.ErrorContains(t, err, "line 5: "+want)
 	}
 	for text, want := range map[string]string{
-		"":                            "is not a trace",
-		"0,1,0,0,0\n":                 "is not a trace",
-		Header:                        "has no messages",
-		Header + ",topic\n":           "line 1: the header needs the column topic",
-		"born_time,store_time,size\n": `has "born_time" and "store_time"`,
-		"time_ms,size_kb\n":           "line 1: the header needs the column size_bytes",
+		"":                             "is not a trace",
+		"0,1,0,0,0\n":                  "is not a trace",
+		Header:                         "has no messages",
+		Header + ",topic\n":            "line 1: the header needs the column topic",
+		"born_time,store_time,size\n":  `has "born_time" and "store_time"`,
+		"time,size,\xd6\xf7\xcc\xe2\n": "line 1: the header is not UTF-8",
+		"time_ms,size_kb\n":            "line 1: the header needs the column size_bytes",
 	} {
 		_, err := Scan(file(t, text))
 		require.ErrorContains(t, err, want)

@@ -32,7 +32,7 @@ func Load(name string) (auth.Credentials, error) {
 		name = filepath.Join(home, "conf", "tools.yml")
 	}
 
-	text, err := config.ReadText(name)
+	text, err := config.ReadText(name, config.HashComments)
 	if optional && errors.Is(err, fs.ErrNotExist) {
 		return auth.Credentials{}, nil
 	}

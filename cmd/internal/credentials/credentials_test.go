@@ -25,5 +25,5 @@ func TestLoad(t *testing.T) {
 	}
 	require.NoError(t, os.WriteFile(name, []byte("\xff\xfea\x00"), 0o600))
 	_, err := Load(name)
-	require.ErrorContains(t, err, "the text is UTF-16: save it as UTF-8")
+	require.ErrorContains(t, err, "the text is not UTF-8: save the file as UTF-8")
 }

@@ -230,7 +230,7 @@ func readDir(dir string) (all []config.Setting, err error) {
 		if !info.Mode().IsRegular() || info.Size() > maxValueBytes {
 			return nil, fmt.Errorf("%s is not a file of at most %d bytes: keep only the values of keys there", name, maxValueBytes)
 		}
-		value, err := config.ReadText(name)
+		value, err := config.ReadText(name, config.NoComments)
 		if err != nil {
 			return nil, err
 		}

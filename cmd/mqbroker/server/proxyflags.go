@@ -116,7 +116,7 @@ func (p *proxyFlags) readFile() error {
 	if p.file == "" {
 		return nil
 	}
-	text, err := config.ReadText(p.file)
+	text, err := config.ReadText(p.file, config.NoComments)
 	if err != nil {
 		return fmt.Errorf("read -pc: %w", err)
 	}

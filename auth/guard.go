@@ -166,12 +166,6 @@ func (g *Guard) Check(s *Session, right *Right, req *protocol.Command, message b
 	return s.allowed(needs)
 }
 
-// Allowed returns nil if the user of a request that [Guard.Check] let pass may also do one of the actions with a topic.
-// The topic of some requests is found only while they are served.
-func (g *Guard) Allowed(req *protocol.Command, from netip.Addr, name []byte, oneOf Actions) *Refusal {
-	return g.Caller(req, from, netip.Addr{}).CheckTopic(name, oneOf)
-}
-
 // Sender returns the user or node that sent a request which [Guard.Check] let pass, or "" if it was not authenticated.
 func (g *Guard) Sender(req *protocol.Command) string {
 	if r := g.rules.Load(); r == nil || r.unsigned(req) {

@@ -157,28 +157,6 @@ func userOf(req *protocol.Command, name string) (u protocol.UserInfo, err error)
 	return u, err
 }
 
-// AboutSuper reports whether a request creates or changes a super user.
-//
-// Deprecated: Every change of a user needs the right [SuperUser].
-func AboutSuper(req *protocol.Command, t *Table) bool {
-	for _, field := range []string{"username", "accessKey", "subject"} { // accessKey is of 4.9
-		name := strings.TrimPrefix(req.GetString(field), subjectPrefix)
-		if u, ok := t.User(name); ok && u.UserType == protocol.UserSuper {
-			return true
-		}
-	}
-	if strings.EqualFold(req.GetString("admin"), "true") {
-		return true
-	}
-	u, err := userOf(req, "")
-	return err == nil && strings.EqualFold(u.UserType, protocol.UserSuper)
-}
-
-// OnlySuper is the remark that other users get for such a request.
-//
-// Deprecated: [Guard.Check] rejects it.
-const OnlySuper = "access denied: only a super user may make or change one"
-
 // accessKeys are the live keys of the configuration that decide who may do what.
 var accessKeys = []string{
 	"authenticationEnabled",

@@ -85,7 +85,7 @@ func driverAbilities(d Driver) DriverAbilities {
 	if d, ok := d.(interface{ Abilities() DriverAbilities }); ok {
 		return d.Abilities()
 	}
-	return driverAbilitiesByInterfaces(d)
+	return DriverAbilities{}
 }
 
 // AbilitiesOf returns the abilities that a session declares, with Lanes and Run of at least 1. A session that wraps
@@ -93,8 +93,6 @@ func driverAbilities(d Driver) DriverAbilities {
 func AbilitiesOf(s Session) (can SessionAbilities) {
 	if declaring, ok := s.(interface{ Abilities() SessionAbilities }); ok {
 		can = declaring.Abilities()
-	} else {
-		can = sessionAbilitiesByInterfaces(s)
 	}
 	can.Lanes = max(1, can.Lanes)
 	can.Run = max(1, can.Run)

@@ -52,7 +52,7 @@ bench-grpc: build # the broker's CPU per message for sends, pops and receives ov
 TOPICS_FLAGS ?=
 
 topics: build # throughput, p99, memory and restart from one topic to a million, rmq and the installed peers, into results/topics; ends after about 12 minutes, and resumes when it is made again; TOPICS_FLAGS=--help
-	$(BIN)/rmqbench sweep topics $(patsubst ---%,--%,$(patsubst -%,--%,$(TOPICS_FLAGS)))
+	$(BIN)/rmqbench sweep topics $(TOPICS_FLAGS)
 
 # The arguments of rmqbench sweep for each value of ONLY. A comma stands for a blank.
 MEASURE_SIZE           = --messages=$(or $(MESSAGES),200000)

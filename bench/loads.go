@@ -144,11 +144,11 @@ func (w *Workload) validatePops(complain func(format string, args ...any)) {
 }
 
 // payload makes the bodies of a part.
-func (p *partRun) payload() (*Payload, error) {
+func (p *partRun) payload() (*ledger.Payload, error) {
 	c := p.wl.Cell
 	path := c.Extra[FactorPayload]
 	if path == "" {
-		return NewPayload(p.runID, max(c.SizeBytes, HeaderBytes), c.Entropy, p.seed), nil
+		return ledger.NewPayload(p.runID, max(c.SizeBytes, ledger.HeaderBytes), c.Entropy, p.seed), nil
 	}
 
 	text, err := os.ReadFile(path)

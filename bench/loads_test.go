@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/ledger"
 	"rmq/message"
 	"rmq/results"
 )
@@ -197,10 +198,10 @@ func TestPayloadFile(t *testing.T) {
 	body := pay.Body()
 	for seq := range int64(3) {
 		pay.Fill(body, seq, 0)
-		got, err := ParsePayload(body, 9)
+		got, err := ledger.ParsePayload(body, 9)
 		require.NoError(t, err)
 		require.Equal(t, seq, got)
-		require.Equal(t, text[HeaderBytes:], body[HeaderBytes:])
+		require.Equal(t, text[ledger.HeaderBytes:], body[ledger.HeaderBytes:])
 	}
 	w.Cell.SizeBytes = 1024
 	require.ErrorContains(t, w.Validate(), "has 68 bytes and --size is 1024: leave --size out")

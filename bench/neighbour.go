@@ -78,7 +78,7 @@ func (p *partRun) makeNeighbour(topics []string) error {
 		grace:     int64(p.wl.Grace),
 		ops:       make([]Op, DefaultOpenWindow),
 		topics:    topics[len(topics)-1:],
-		payload:   NewPayload(p.runID, neighbourBytes, 1, p.seed),
+		payload:   ledger.NewPayload(p.runID, neighbourBytes, 1, p.seed),
 		ackedSeqs: &ledger.Set{},
 		sleep:     p.doze,
 		msg:       message.Message{Properties: properties(false, false)},

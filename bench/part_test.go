@@ -13,6 +13,7 @@ import (
 	"go.uber.org/goleak"
 
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/ledger"
 	"rmq/message"
 	"rmq/results"
 )
@@ -276,7 +277,7 @@ func TestInterruption(t *testing.T) {
 // Shows that what comes back as acknowledged is what the auditor will look for.
 func TestVerifyGetsTheAcked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := NewPayload(5, 64, 1, 1)
+		p := ledger.NewPayload(5, 64, 1, 1)
 		var stored [][]byte
 		n := 0
 		f := &fakeTarget{}

@@ -3,7 +3,6 @@ package bench
 import (
 	"slices"
 
-	"rmq/internal/factor"
 	"rmq/results"
 )
 
@@ -12,8 +11,6 @@ import (
 func Steady(c results.Cell) bool { return c.Extra[results.FactorRetain] != "" }
 
 const (
-	// MinRetain is the least level of the factor retain, in bytes.
-	MinRetain = factor.MinRetain
 	// steadyRows bounds the intervals of a steady cell or an uneven load, each of which keeps a histogram.
 	steadyRows = 200
 )

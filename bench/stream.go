@@ -49,7 +49,7 @@ func generate(ctx context.Context, s *stream.Stream, sleep func(time.Duration)) 
 		ops:       make([]Op, s.Window),
 		source:    &plain{choose: choose},
 		topics:    s.Topics,
-		payload:   NewPayload(s.RunID, s.SizeBytes, 1, s.RunID),
+		payload:   ledger.NewPayload(s.RunID, s.SizeBytes, 1, s.RunID),
 		msg:       message.Message{Properties: properties(false, false)},
 		ackedSeqs: &books.Acked,
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/bench/internal/stream"
+	"rmq/internal/lab/ledger"
 	"rmq/internal/nextack"
 )
 
@@ -17,7 +18,7 @@ import (
 type respondAt func(seq int64) (time.Duration, error)
 
 func (f respondAt) Send(_ string, _ int32, body []byte, done func(error)) {
-	seq, _ := ParsePayload(body, 7) // 0 after an error, which the books would show
+	seq, _ := ledger.ParsePayload(body, 7) // 0 after an error, which the books would show
 	after, err := f(seq)
 	time.AfterFunc(after, func() { done(err) })
 }

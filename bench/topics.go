@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"rmq/internal/factor"
+	"rmq/internal/lab/ledger"
 	"rmq/internal/lab/repeat"
 	"rmq/results"
 )
@@ -105,7 +106,7 @@ func (p *partRun) firstMessages(ctx context.Context) error {
 	}
 
 	end := p.phase(PhaseFirstMessages)
-	small := NewPayload(p.runID, HeaderBytes, 0, p.seed)
+	small := ledger.NewPayload(p.runID, ledger.HeaderBytes, 0, p.seed)
 	what := fmt.Sprintf("take a message for each of %d topics", c.Topics)
 	err := p.patiently(ctx, what, func(ctx context.Context) error {
 		n := len(p.workers)
@@ -156,7 +157,7 @@ func (p *partRun) warmQueues(ctx context.Context, session Session) error {
 	}
 	defer p.phase(PhaseFirstMessages)("")
 	c := p.wl.Cell
-	small := NewPayload(p.runID, HeaderBytes, 0, p.seed)
+	small := ledger.NewPayload(p.runID, ledger.HeaderBytes, 0, p.seed)
 	n := len(p.workers)
 	err := repeat.Each(ctx, "bench/first", n, n, func(ctx context.Context, i int) error {
 		return p.workers[i].touch(ctx, small, c.Topics, c.Queues, n)
@@ -168,7 +169,7 @@ func (p *partRun) warmQueues(ctx context.Context, session Session) error {
 }
 
 // touch sends one message with a body of pay to the first queues of each topic, as one of so many workers.
-func (w *worker) touch(ctx context.Context, pay *Payload, topics, queues, workers int) error {
+func (w *worker) touch(ctx context.Context, pay *ledger.Payload, topics, queues, workers int) error {
 	from := w.id * topics * queues / workers
 	to := (w.id + 1) * topics * queues / workers
 	source := w.source

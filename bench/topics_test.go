@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/ledger"
 	"rmq/message"
 	"rmq/results"
 )
@@ -63,7 +64,7 @@ func TestLiteTopicsExistBeforeTheLoad(t *testing.T) {
 		require.Equal(t, 101, n.indexed)
 		for i, name := range n.names[:101] {
 			require.Equal(t, fmt.Sprintf("BenchTopic00000/session-%07d", i), name)
-			require.Equal(t, HeaderBytes, n.sizes[i])
+			require.Equal(t, ledger.HeaderBytes, n.sizes[i])
 		}
 		loaded := map[string]bool{}
 		for i := 101; i < len(n.names); i++ {

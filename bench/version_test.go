@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/ledger"
 	"rmq/message"
 	"rmq/results"
 )
@@ -57,7 +58,7 @@ func (t *tape) Encode(op *Op, m *message.Message) (int, error) {
 	} else {
 		fmt.Fprintln(t.to, op.Slot)
 	}
-	fmt.Fprintf(t.to, "%v %v %v %v %v\n", m.Topic, m.QueueID, []byte(m.Properties), m.Body[8:28], m.Body[HeaderBytes:])
+	fmt.Fprintf(t.to, "%v %v %v %v %v\n", m.Topic, m.QueueID, []byte(m.Properties), m.Body[8:28], m.Body[ledger.HeaderBytes:])
 	if op.Seq() == 700 {
 		return 0, errTaped
 	}

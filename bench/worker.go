@@ -80,7 +80,7 @@ type worker struct {
 	producers int        // number of connections, if the source selects one
 
 	topics  []string
-	payload *Payload
+	payload *ledger.Payload
 	body    []byte
 	msg     message.Message
 	uniq    []byte // the hexadecimal sequence inside msg.Properties
@@ -147,7 +147,7 @@ func (w *worker) slots() []*Op {
 }
 
 // usePayload takes the bodies of the following messages from pay.
-func (w *worker) usePayload(pay *Payload) {
+func (w *worker) usePayload(pay *ledger.Payload) {
 	w.payload = pay
 	w.body = pay.Body()
 	w.msg.Body = w.body

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"rmq/internal/factor"
+	"rmq/internal/lab/ledger"
 	"rmq/internal/shape"
 	"rmq/replication/modes"
 	"rmq/results"
@@ -20,9 +21,7 @@ var (
 	Flushes  = factor.Flushes
 	Writes   = factor.Writes
 	Arrivals = factor.Arrivals
-	Headers  = factor.Headers
 	Repls    = modes.Names() // the built-in ones
-	Paths    = factor.Paths
 )
 
 // PathLog in Cell.Extra["path"] measures the log alone: batches that were encoded beforehand, and no queues or index.
@@ -268,7 +267,7 @@ func (w *Workload) NeedBytes() int64 {
 	data += w.backlogMessages() * w.recordBytes()
 	data += int64(w.Cell.NeighbourPerS()*loadS) * (neighbourBytes + recordOverhead)
 	if w.EveryTopic || Lite(w.Cell) {
-		data += int64(w.Cell.Topics) * (HeaderBytes + recordOverhead)
+		data += int64(w.Cell.Topics) * (ledger.HeaderBytes + recordOverhead)
 	}
 	if w.Cell.Extra[results.FactorTier] != "" {
 		data += (min(written, int64(loadS*fastestLog)) + w.backlogMessages()*w.recordBytes()) / int64(w.Nodes()) // the bucket is on this disk too

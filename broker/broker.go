@@ -28,6 +28,7 @@ import (
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
 	"rmq/broker/internal/slave"
+	"rmq/broker/internal/stats"
 	"rmq/broker/internal/storage"
 	"rmq/broker/internal/tables"
 	"rmq/broker/internal/tiering"
@@ -66,7 +67,7 @@ type Options struct {
 	// DiskPatience is the wait before readers skip a record that gives an I/O error. 0: they wait for
 	// mqadmin scrub --accept-loss. For tests.
 	DiskPatience time.Duration
-	Meta         MetaLog
+	Meta         tables.MetaLog
 	Logger       *slog.Logger     // nil: silent
 	Clock        func() time.Time // nil: time.Now
 	// Open opens the storage, which reports changes of its role to events. nil: as configured.
@@ -125,14 +126,14 @@ type Broker struct {
 
 // managers are the tables of a broker, for programs that embed one.
 type managers struct {
-	Topics    *TopicConfigManager
-	Groups    *SubscriptionGroupManager
-	Offsets   *ConsumerOffsetManager
-	Consumers *ConsumerManager
-	Producers *ProducerManager
-	Locks     *RebalanceLockManager
-	Stats     *BrokerStats
-	Users     *UserManager
+	Topics    *metadata.TopicConfigManager
+	Groups    *metadata.SubscriptionGroupManager
+	Offsets   *clients.ConsumerOffsetManager
+	Consumers *clients.ConsumerManager
+	Producers *clients.ProducerManager
+	Locks     *clients.RebalanceLockManager
+	Stats     *stats.BrokerStats
+	Users     *metadata.UserManager
 }
 
 // New returns a broker with the given options. Nothing is opened before Start.
@@ -148,7 +149,7 @@ func New(o Options) (*Broker, error) {
 		o.Clock = time.Now
 	}
 	if o.Meta == nil {
-		o.Meta = NewFileMetaLog(o.FS, c.MetaDir(), o.Logger)
+		o.Meta = tables.NewFileMetaLog(o.FS, c.MetaDir(), o.Logger)
 	}
 	o.MemoryLimit = int64(memory.Limit(o.MemoryLimit).Lower(memory.Limit(c.MemoryLimit)))
 
@@ -339,9 +340,6 @@ func (b *Broker) load(ctx context.Context) error {
 func (b *Broker) run(g *run.Group) {
 	g.Go("meta-flush", b.runSaves)
 	g.Go("sweep", b.runSweep)
-	node.GoEvery(g, "meet old nodes", tables.TablePeriod, func() {
-		b.tables.MeetOldNodes(false)
-	})
 	for _, f := range b.features {
 		f.Run(g)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/tables"
 	"rmq/engine"
 	"rmq/remoting/protocol"
 	"rmq/replication/ha"
@@ -84,7 +85,7 @@ func TestSlowClientBesideRepair(t *testing.T) {
 
 // hookedLog calls before at the start of each save.
 type hookedLog struct {
-	MetaLog
+	tables.MetaLog
 	before func()
 }
 

@@ -13,6 +13,7 @@ import (
 	"rmq/broker/internal/receive"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
+	"rmq/broker/internal/tables"
 	"rmq/internal/steady/steadytest"
 	"rmq/message"
 	"rmq/remoting"
@@ -81,7 +82,7 @@ func TestOrderedPopWaitsForFailedMessage(t *testing.T) {
 
 // replacedLog calls a func in place of each save.
 type replacedLog struct {
-	MetaLog
+	tables.MetaLog
 	save func() error
 }
 
@@ -95,7 +96,7 @@ func refuseSaves(b *Broker) (end func()) {
 // replaceSaves has save called in place of the saves of pop state, until the result is called.
 func replaceSaves(b *Broker, save func() error) (end func()) {
 	s := &b.receive.Pops.Saver
-	set := func(log MetaLog) {
+	set := func(log tables.MetaLog) {
 		s.Mu.Lock()
 		defer s.Mu.Unlock()
 		s.Log = log

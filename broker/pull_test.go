@@ -94,7 +94,7 @@ func TestPullChecks(t *testing.T) {
 	require.NoError(t, b.Topics.Put(t.Context(), topic))
 	conn := &brokertest.Conn{}
 	member := func(group, model, kind string, topics ...string) {
-		h := &clients.ConsumerHeartbeat{Group: group, Traits: ConsumerTraits{MessageModel: model}}
+		h := &clients.ConsumerHeartbeat{Group: group, Traits: clients.ConsumerTraits{MessageModel: model}}
 		for _, topic := range topics {
 			h.Subscriptions = append(h.Subscriptions, &protocol.SubscriptionData{Topic: topic, SubString: "x", SubVersion: 7, ExpressionType: kind, CodeSet: []int32{1}})
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/node"
+	"rmq/broker/internal/register"
 	"rmq/internal/lab/labtest"
 	"rmq/remoting"
 	"rmq/remoting/protocol"
@@ -259,7 +260,7 @@ func TestRegisterNames(t *testing.T) {
 		c.NamesrvAddr = []string{"names.test:" + port}
 		return &c
 	}
-	r := &Registrar{Conf: named, Identity: b.register.Identity, Topics: b.Topics, Log: b.node.Log, Lookup: func(context.Context, string) ([]string, error) {
+	r := &register.Registrar{Conf: named, Identity: b.register.Identity, Topics: b.Topics, Log: b.node.Log, Lookup: func(context.Context, string) ([]string, error) {
 		mu.Lock()
 		defer mu.Unlock()
 		a := answers[0]
@@ -288,7 +289,7 @@ func TestTopicCreatedAtStart(t *testing.T) {
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir())})
 	conf := *b.node.Conf()
 	conf.NamesrvAddr = []string{n.addr}
-	r := &Registrar{Conf: func() *Config { return &conf }, Identity: b.register.Identity, Topics: b.Topics, Log: b.node.Log}
+	r := &register.Registrar{Conf: func() *Config { return &conf }, Identity: b.register.Identity, Topics: b.Topics, Log: b.node.Log}
 	began := time.Now()
 	require.NoError(t, r.Start(t.Context()))
 	defer func() { require.NoError(t, r.Stop(context.Background())) }()
@@ -367,7 +368,7 @@ func TestForeignMemberLeavesRoutes(t *testing.T) {
 	conf := *b.node.Conf()
 	conf.NamesrvAddr = []string{ns.addr}
 	var foreign atomic.Bool
-	r := &Registrar{Conf: func() *Config { return &conf }, Identity: b.register.Identity, Topics: b.Topics, Log: b.node.Log}
+	r := &register.Registrar{Conf: func() *Config { return &conf }, Identity: b.register.Identity, Topics: b.Topics, Log: b.node.Log}
 	r.Foreign = foreign.Load
 	require.NoError(t, r.Start(t.Context()))
 	defer func() { require.NoError(t, r.Stop(t.Context())) }()

@@ -217,7 +217,7 @@ func TestHeartbeatForms(t *testing.T) {
 		require.NotNil(t, s, group)
 		require.Equal(t, []int32{97}, s.CodeSet, group)
 	}
-	require.Equal(t, ConsumerTraits{ConsumeType: protocol.ConsumePassively, MessageModel: protocol.Broadcasting, ConsumeFromWhere: protocol.ConsumeFromFirstOffset}, p.b.Consumers.Find("cpp").Traits(),
+	require.Equal(t, clients.ConsumerTraits{ConsumeType: protocol.ConsumePassively, MessageModel: protocol.Broadcasting, ConsumeFromWhere: protocol.ConsumeFromFirstOffset}, p.b.Consumers.Find("cpp").Traits(),
 		"enums come as numbers")
 	require.True(t, p.b.Consumers.Find("cpp").Broadcast())
 	var cc protocol.ConsumerConnection

@@ -102,7 +102,6 @@ func (b *Broker) handover(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, handoverWait)
 	defer cancel()
 	err := b.yield(func() error {
-		b.tables.MeetOldNodes(true)
 		return b.node.Store.Handover(ctx)
 	})
 	if err != nil {

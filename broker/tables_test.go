@@ -284,7 +284,7 @@ func TestLoadRows(t *testing.T) {
 		require.NoError(t, b.Topics.Put(t.Context(), c))
 	}
 	doc := b.Topics.Encode()
-	load := func(doc []byte) (*TopicConfigManager, []byte) {
+	load := func(doc []byte) (*metadata.TopicConfigManager, []byte) {
 		m := metadata.NewTopicConfigManager(&metadata.ManagerOptions{Clock: func() time.Time { return time.UnixMilli(1) }, StateVersion: func() int64 { return 0 }})
 		return m, m.LoadRows(doc)
 	}

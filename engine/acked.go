@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/layout"
 	"rmq/internal/vfs"
 )
@@ -23,7 +24,7 @@ import (
 //
 // A truncation saves a state, so a position counts only with the newest state.
 type ackedFile struct {
-	l    *CommitLog
+	l    *commitlog.CommitLog
 	boot uint32 // CRC-32 of the boot id
 
 	mu    sync.Mutex // held over the write
@@ -39,7 +40,7 @@ type ackedFile struct {
 const ackedEvery = 5 * time.Millisecond
 
 // openAcked opens or creates the file.
-func openAcked(o *Options, l *CommitLog) (*ackedFile, error) {
+func openAcked(o *Options, l *commitlog.CommitLog) (*ackedFile, error) {
 	f, err := o.FS.OpenFile(path.Join(layout.OwnDir(o.Dir), layout.Acked), os.O_RDWR|os.O_CREATE|os.O_TRUNC, vfs.FileMode)
 	if err != nil {
 		return nil, err

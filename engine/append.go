@@ -5,7 +5,6 @@ import (
 	"context"
 	"net/netip"
 
-	"rmq/engine/internal/commitlog"
 	"rmq/message"
 )
 
@@ -85,6 +84,3 @@ func (s *Store) WriteFrame(ctx context.Context, pos int64, b []byte) error {
 func (s *Store) Abandon(err error) {
 	s.log.Abandon(err)
 }
-
-// CommitLog is the one sequential log of all topics. No call returns one: use the methods of [Store].
-type CommitLog = commitlog.CommitLog

@@ -19,7 +19,7 @@ import (
 
 // Dispatcher feeds consume queues and index from the visible log, on one goroutine, in log order.
 type Dispatcher struct {
-	l        *CommitLog
+	l        *commitlog.CommitLog
 	queues   *queue.Table
 	index    *keyindex.Index // nil when disabled
 	reader   *commitlog.Reader
@@ -47,7 +47,7 @@ type Dispatcher struct {
 // of a batch at once.
 const dispatchBatch = 32
 
-func newDispatcher(l *CommitLog, queues *queue.Table, index *keyindex.Index) *Dispatcher {
+func newDispatcher(l *commitlog.CommitLog, queues *queue.Table, index *keyindex.Index) *Dispatcher {
 	d := &Dispatcher{
 		l:      l,
 		queues: queues,

@@ -3,13 +3,10 @@ package engine
 import (
 	"errors"
 	"fmt"
-	"path"
 
 	"rmq/engine/internal/disk"
-	"rmq/engine/internal/layout"
 	"rmq/engine/internal/logmap"
 	"rmq/engine/mappedfile"
-	"rmq/internal/vfs"
 )
 
 // Errors that a caller may branch on.
@@ -67,15 +64,3 @@ func (e *UnreadableError) Unwrap() error { return e.Err }
 
 // IsDamage reports whether err comes from corrupt, missing or short files of a store, so that another copy of the log is needed.
 func IsDamage(err error) bool { return disk.IsDamage(err) }
-
-// RefuseForeign returns a [*RefusedError] for parts of an Apache directory that locate messages in ways the engine does not
-// maintain: batch queues, RocksDB, extension units, light queues.
-// It expects the log in <root>/commitlog; see also Store.RefuseForeign of package storetool.
-func RefuseForeign(fsys vfs.FS, root, queueDir string) error {
-	return layout.RefuseForeign(&layout.Shape{
-		FS:           fsys,
-		Dir:          root,
-		CommitLogDir: path.Join(root, "commitlog"),
-		QueueDir:     queueDir,
-	})
-}

@@ -125,7 +125,7 @@ const maxUnreadable = 64
 
 // unreadable returns the error for a read that has met damage at offset. It probes the next records to find the end of
 // the damage. If the disk reads nothing at all it returns err unchanged, or consumers would skip the whole queue.
-func (s *Store) unreadable(q *ConsumeQueue, offset int64, err error) error {
+func (s *Store) unreadable(q *queue.ConsumeQueue, offset int64, err error) error {
 	var e [1]format.CQEntry
 	next := offset + 1
 	good := false
@@ -158,7 +158,7 @@ func (s *Store) unreadable(q *ConsumeQueue, offset int64, err error) error {
 }
 
 // afterLoss returns the first offset of q that may be readable after the unreadable one whose record was at pos.
-func (s *Store) afterLoss(q *ConsumeQueue, offset, pos int64) int64 {
+func (s *Store) afterLoss(q *queue.ConsumeQueue, offset, pos int64) int64 {
 	if end := s.heal.LostUntil(pos); end > pos {
 		isLost := func(_ int64, e format.CQEntry) (bool, error) { return e.Offset < end, nil }
 		if next, err := q.Search(q.Read, offset+1, q.Max(), isLost); err == nil {
@@ -180,7 +180,7 @@ type queueScan struct {
 }
 
 // scanQueue reads entries of q and the records that they name, from r.NextOffset on.
-func (s *Store) scanQueue(r *ReadResult, q *ConsumeQueue, query *ReadQuery) error {
+func (s *Store) scanQueue(r *ReadResult, q *queue.ConsumeQueue, query *ReadQuery) error {
 	scan := queueScan{left: max(query.MaxScan, query.MaxCount)}
 	if query.Match == nil && query.Accept == nil {
 		scan.left = query.MaxCount
@@ -211,7 +211,7 @@ func (s *Store) scanQueue(r *ReadResult, q *ConsumeQueue, query *ReadQuery) erro
 }
 
 // scanEntries is scanQueue up to the first corrupt entry.
-func (s *Store) scanEntries(r *ReadResult, q *ConsumeQueue, query *ReadQuery, scan *queueScan) error {
+func (s *Store) scanEntries(r *ReadResult, q *queue.ConsumeQueue, query *ReadQuery, scan *queueScan) error {
 	var entries [entriesAtOnce]format.CQEntry
 	for len(r.pieces) < query.MaxCount && r.NextOffset < r.MaxOffset && scan.left > 0 {
 		if query.InMemory && r.NextOffset < q.MemoryFrom() {
@@ -255,7 +255,7 @@ func (s *Store) scanEntries(r *ReadResult, q *ConsumeQueue, query *ReadQuery, sc
 // no more.
 func (s *Store) takeEntries(
 	r *ReadResult,
-	q *ConsumeQueue,
+	q *queue.ConsumeQueue,
 	query *ReadQuery,
 	entries []format.CQEntry,
 	scan *queueScan,

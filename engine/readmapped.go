@@ -54,7 +54,7 @@ func (s *Store) maps(query *ReadQuery) bool {
 
 // loadRecords loads the records that r is about to take from these entries, the first of which is at r.NextOffset. It
 // requests those of the next read ahead of it. It returns the number of entries that it has dealt with.
-func (s *Store) loadRecords(r *ReadResult, q *ConsumeQueue, query *ReadQuery, entries []format.CQEntry) int {
+func (s *Store) loadRecords(r *ReadResult, q *queue.ConsumeQueue, query *ReadQuery, entries []format.CQEntry) int {
 	var nowRoom, nextRoom [entriesAtOnce]logmap.Span
 	count := query.MaxCount - len(r.pieces)
 	if query.Accept != nil {
@@ -80,7 +80,7 @@ func (s *Store) loadRecords(r *ReadResult, q *ConsumeQueue, query *ReadQuery, en
 
 // denseUntil returns the end of q in the log, and reports whether both the spans and the rest of q are dense. The spans
 // alone may be one batch of a sparse queue. They are the wanted ones of so many entries from offset on.
-func denseUntil(q *ConsumeQueue, offset int64, spans []logmap.Span, entries int) (end int64, dense bool) {
+func denseUntil(q *queue.ConsumeQueue, offset int64, spans []logmap.Span, entries int) (end int64, dense bool) {
 	records := int64(len(spans))
 	var size int64
 	for _, s := range spans {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmq/engine/format"
+	"rmq/engine/internal/commitlog"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
 )
@@ -92,7 +93,7 @@ type stuckLog struct {
 }
 
 // look is called once every standstillPeriod. It returns how long the log has been stuck.
-func (k *stuckLog) look(l *CommitLog, flush FlushMode) time.Duration {
+func (k *stuckLog) look(l *commitlog.CommitLog, flush FlushMode) time.Duration {
 	flushed := l.Flushed.Load()
 	written := l.Written.Load()
 	awaitsSync := flush == SyncFlush && flushed < written

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/keyindex"
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/logmap"
@@ -28,7 +29,7 @@ type Store struct {
 	tuned  atomic.Pointer[Options] // o with the changes of Tune
 	lock   io.Closer
 	files  *mappedfile.MappedFileQueue
-	log    *CommitLog
+	log    *commitlog.CommitLog
 	mapped logmap.Cache
 	queues *queue.Table
 	index  *keyindex.Index // nil when disabled

@@ -159,7 +159,7 @@ func (s *Store) AdoptQueueOffsets(list []QueueOffset) error {
 	// A truncation holds this lock, too, so none runs meanwhile.
 	s.keeper.mu.Lock()
 	defer s.keeper.mu.Unlock()
-	var raised []*ConsumeQueue
+	var raised []*queue.ConsumeQueue
 	for _, o := range list {
 		q := s.queues.Get([]byte(o.Topic), o.Queue)
 		if s.log.RaiseNext(q, o.Next) {
@@ -172,21 +172,14 @@ func (s *Store) AdoptQueueOffsets(list []QueueOffset) error {
 	return s.queues.SaveRows(raised)
 }
 
-// ConsumeQueue is one queue of a topic. No call returns one: use the methods of [Store].
-type ConsumeQueue = queue.ConsumeQueue
-
 // LoadQueueOffsets reads the saved offsets of the store in root, for queues without messages: no queue continues below
 // its offset. It returns nil and no error if there is no such file, and a [CorruptionError] if the file is damaged.
 func LoadQueueOffsets(fsys vfs.FS, root string) ([]QueueOffset, error) {
 	return queue.LoadQueueOffsets(fsys, root)
 }
 
-// SaveQueueOffsets writes the file that [LoadQueueOffsets] reads, for a store that is not open.
-func SaveQueueOffsets(fsys vfs.FS, root string, list []QueueOffset) error {
-	return queue.SaveQueueOffsets(fsys, root, list)
-}
-
-// AddQueueOffsets is [SaveQueueOffsets] that keeps the other content of a sound file, and so the deletions in it.
+// AddQueueOffsets writes the file that [LoadQueueOffsets] reads, for a store that is not open. It keeps the other content
+// of a sound file, and so the deletions in it.
 func AddQueueOffsets(fsys vfs.FS, root string, list []QueueOffset) error {
 	return queue.AddQueueOffsets(fsys, root, list)
 }

@@ -57,17 +57,14 @@ func ParseSQL(text string) (*Selector, error) {
 	return &Selector{text, root}, nil
 }
 
-// Type is [SQL92].
-func (s *Selector) Type() string { return SQL92 }
-
 // String is the expression as it was written.
 func (s *Selector) String() string { return s.text }
 
-// MatchHash is always true: the queue does not have the properties.
-func (s *Selector) MatchHash(int64) bool { return true }
+// Lookup finds a property of a message by name, nil if it has none.
+type Lookup func(name string) []byte
 
 // Match reports whether the expression is true for a message with these properties. It does not allocate.
-func (s *Selector) Match(_ []byte, properties Lookup) bool {
+func (s *Selector) Match(properties Lookup) bool {
 	return s.root.eval(properties).isTrue()
 }
 
@@ -641,8 +638,6 @@ func (n *part) eval(p Lookup) value {
 	}
 	return truth(found != n.inverted)
 }
-
-var _ Expression = (*Selector)(nil)
 
 // keywords are the words that cannot name a property, whatever their case.
 var keywords = map[string]bool{

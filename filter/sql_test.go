@@ -39,7 +39,7 @@ func TestSQLAsApache(t *testing.T) {
 			}
 			continue
 		}
-		require.Equal(t, f[0] == "T", s.Match(nil, propertiesOf(f[2:])), line)
+		require.Equal(t, f[0] == "T", s.Match(propertiesOf(f[2:])), line)
 		require.NotEqual(t, "E", f[0], line)
 	}
 	require.Greater(t, rows, 300)
@@ -84,8 +84,8 @@ func TestSQLLong(t *testing.T) {
 	s, err := filter.ParseSQL(strings.Repeat("a = 'x' OR ", 5000) + "a > 5 AND b IN ('y')")
 	require.NoError(t, err)
 	p := propertiesOf([]string{"a=6", "b=y"})
-	require.True(t, s.Match(nil, p))
-	require.Zero(t, testing.AllocsPerRun(10, func() { s.Match(nil, p) }))
+	require.True(t, s.Match(p))
+	require.Zero(t, testing.AllocsPerRun(10, func() { s.Match(p) }))
 }
 
 // Proves that a match does not allocate for a property that is no number, or none that fits, either.
@@ -95,7 +95,7 @@ func TestSQLNoNumber(t *testing.T) {
 		require.NoError(t, err)
 		for _, v := range []string{"", "x", "-", "6.5", "1.2.3", "2026-01-31", "5e", "12 kg", "99999999999999999999", "5_0"} {
 			p := propertiesOf([]string{"a=" + v, "b=5"})
-			require.Zero(t, testing.AllocsPerRun(10, func() { s.Match(nil, p) }), "%s, a=%s", text, v)
+			require.Zero(t, testing.AllocsPerRun(10, func() { s.Match(p) }), "%s, a=%s", text, v)
 		}
 	}
 }
@@ -113,7 +113,7 @@ func TestSQLUnknown(t *testing.T) {
 	} {
 		s, err := filter.ParseSQL(text)
 		require.NoError(t, err, text)
-		require.Equal(t, want, s.Match(nil, propertiesOf([]string{"a=3"})), text)
+		require.Equal(t, want, s.Match(propertiesOf([]string{"a=3"})), text)
 	}
 }
 
@@ -124,8 +124,8 @@ func FuzzSQL(f *testing.F) {
 	}
 	f.Fuzz(func(_ *testing.T, text, property string) {
 		if s, err := filter.ParseSQL(text); err == nil {
-			s.Match(nil, func(string) []byte { return []byte(property) })
-			s.Match(nil, func(string) []byte { return nil })
+			s.Match(func(string) []byte { return []byte(property) })
+			s.Match(func(string) []byte { return nil })
 		}
 	})
 }
@@ -145,7 +145,7 @@ func BenchmarkSQL(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				if !s.Match(nil, lookup) {
+				if !s.Match(lookup) {
 					b.Fatal("no match")
 				}
 			}

@@ -291,20 +291,6 @@ func appendTooLong(dst []byte, req *protocol.Command, n int) []byte {
 	return protocol.AppendCommand(dst, protocol.NewResponse(req, protocol.ResponseSystemError, remark))
 }
 
-// ReplyPayload is Reply with p for a body; p is released in any case.
-func (c *Conn) ReplyPayload(req, resp *protocol.Command, p Payload) {
-	if req.IsOneway() {
-		p.Release()
-		return
-	}
-	answer(req, resp)
-	size := 0
-	for _, r := range p.Ranges() {
-		size += r.size()
-	}
-	c.EndPayload(protocol.AppendHead(c.Begin(), resp, size), p)
-}
-
 // answer makes resp the answer to req.
 func answer(req, resp *protocol.Command) {
 	resp.Opaque = req.Opaque

@@ -211,14 +211,6 @@ type Chronicle interface {
 	Reigns() ([]Reign, error)
 }
 
-// LateMeta is a log that fetches a document only when it has a node to send it to, so that large documents need not
-// be built for every change.
-type LateMeta interface {
-	// MetaChanged records that a document has changed. doc is called later, at any time and from any goroutine, or
-	// never, and returns the document as it is then. If the result is false, use SaveMeta.
-	MetaChanged(name string, doc func() []byte) bool
-}
-
 // Promoter is a log whose leader is chosen by an operator.
 type Promoter interface {
 	// Promote makes this node lead, in a new epoch. Without acceptLoss it refuses when that may lose

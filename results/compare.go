@@ -11,9 +11,6 @@ import (
 	"rmq/internal/verdict"
 )
 
-// DefaultBand was the default noise band up to version 0.5. A band of 0 now selects 5 %.
-const DefaultBand = 0.03
-
 // CompareOptions selects what to compare. The zero value compares throughput, p50 and p99 within 5 %, and throughput
 // decides the exit code.
 type CompareOptions struct {

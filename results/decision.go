@@ -31,24 +31,11 @@ type Decision struct {
 	Factor string `json:"factor,omitempty"` // in which the sides differ; "": in several
 	// Tool is set if side A was loaded by this tool of its makers.
 	Tool string `json:"a_tool,omitempty"`
-	// Deprecated: only files of version 0.6 have it set.
-	Duet bool `json:"duet,omitempty"`
 	// Asked is set if the run is about this comparison, and adds rounds for it.
 	Asked bool `json:"asked"`
 
 	rule  verdict.Rule
 	judge func(verdict.Rule) verdict.Verdict
-}
-
-// Duet is a round in which two cells had their fixed rates at the same time, so that a stall of the machine hit both.
-//
-// Deprecated: the cells slow each other down, so no verdict uses duets. Only runs of version 0.6 have them.
-type Duet struct {
-	Metric string     `json:"metric"`
-	Cells  [2]string  `json:"cells"`  // IDs
-	Values [2]float64 `json:"values"` // 0: the side did not sustain its load
-	// Fault is set if a side's measurement is broken.
-	Fault string `json:"fault,omitempty"`
 }
 
 // metricThroughput is the name of the metric tput in a decision.
@@ -134,18 +121,6 @@ func (r *Run) Decide(a, b *CellSummary, m Metric) Decision {
 
 func (r *Run) decide(a, b *CellSummary, m Metric, band float64) Decision {
 	return newDecision(a, b, m, verdict.Rule{Lower: m.Lower, Band: band}, judgeOf(a.figures(m), b.figures(m), true))
-}
-
-// Sustained reports whether both sides took their load.
-func (d Duet) Sustained() bool { return d.Values[0] > 0 && d.Values[1] > 0 }
-
-// DuetsOf returns the duets of the cells with these IDs, in either order.
-//
-// Deprecated: see [Duet].
-func (m *Manifest) DuetsOf(a, b, metric string) []Duet {
-	return slices.DeleteFunc(slices.Clone(m.Duets), func(d Duet) bool {
-		return d.Metric != metric || d.Cells != [2]string{a, b} && d.Cells != [2]string{b, a}
-	})
 }
 
 // DecideTool compares the throughput of b with that of a under its makers' tool. Rounds is 0 unless that tool has got

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"rmq/internal/factor"
-	"rmq/internal/verdict"
 )
 
 // Effect is the change of a number by one step of one factor, all other factors equal.
@@ -102,12 +101,6 @@ func stepsBetween(cells []Cell, varying []string) []step {
 	}
 	return steps
 }
-
-// RepsForVerdict returns the rounds after which a run first looks for a verdict. The cells no longer matter.
-func RepsForVerdict([]Cell) int { return verdict.FirstLook }
-
-// TurnsForVerdict is [RepsForVerdict] for two builds.
-func TurnsForVerdict(int) int { return verdict.FirstLook }
 
 // otherLevels returns a key that is equal for cells that differ at most in the factor except.
 func otherLevels(c Cell, except string) string {

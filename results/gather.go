@@ -24,7 +24,6 @@ func Gather(dir string, runs ...*Run) *Store {
 	m.Order = nil
 	m.Absent = nil
 	m.Searches = nil
-	m.Duets = nil
 	m.Floors = nil
 	m.Notes = nil
 	m.BudgetS = 0

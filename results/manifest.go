@@ -40,8 +40,6 @@ type Manifest struct {
 	// BudgetS is the time of a run that adds rounds until it is decided; 0 if Reps was given. Reps then counts the
 	// rounds so far, and a decided cell leaves Order.
 	BudgetS float64 `json:"budget_s,omitempty"`
-	// Deprecated: see [Duet].
-	Duets []Duet `json:"duets,omitempty"`
 
 	// Floors may have several rounds of the same load.
 	Floors []Floor `json:"floors,omitempty"`

@@ -186,11 +186,6 @@ func (p *Probe) WriteBW() (float64, bool) {
 	return p.value(LimitWriteDirect)
 }
 
-// ReadBW is the sequential read bandwidth of the device, B/s.
-func (p *Probe) ReadBW() (float64, bool) {
-	return p.value(LimitReadDirect)
-}
-
 // probedGroups are the producer counts for which the probe measures the group-commit ceiling.
 var probedGroups = []int{1, 8, 64, 256}
 
@@ -245,11 +240,6 @@ func (p *Probe) FlushP50(records float64) (float64, bool) {
 		}
 	}
 	return best, best > 0
-}
-
-// MemcpyBW is the copy bandwidth in 64 KiB pieces, B/s.
-func (p *Probe) MemcpyBW() (float64, bool) {
-	return p.value(LimitMemcpy64K)
 }
 
 // LoopbackRTT is the round trip of one 1 KiB request over loopback, us.

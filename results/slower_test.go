@@ -23,7 +23,7 @@ type machine struct {
 // compare sets a run against one that is faster by that factor in all cells.
 func (m machine) compare(factor float64) *Comparison {
 	tput, _ := MetricByName("tput")
-	c := &Comparison{Band: DefaultBand, Summary: map[string]float64{}}
+	c := &Comparison{Band: 0.03, Summary: map[string]float64{}}
 	for i := range m.cells {
 		c.Cells = append(c.Cells, &CellComparison{Name: fmt.Sprint("cell ", i), Metric: tput, A: 1, B: 1, a: byBlock{}, b: byBlock{}})
 	}

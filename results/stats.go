@@ -105,11 +105,6 @@ func tosses(n, k int) float64 {
 	return math.Exp(logFactorial(n) - logFactorial(k) - logFactorial(n-k) - float64(n)*math.Ln2)
 }
 
-// BootstrapMedian is the interval of the median over runs. Its ends are two of the values, so the seed has no effect.
-func BootstrapMedian(xs []float64, _ int64) Interval {
-	return medianInterval(xs)
-}
-
 // WithinRun is the 95 % interval of percentile p inside one run, from its interval histograms in
 // order of time: a moving-block bootstrap, because seconds that follow each other are alike
 // (Künsch 1989). It shows how far a single run pins its own percentile down, and nothing about the
@@ -257,15 +252,11 @@ func (e Estimate) Sum() (sum float64) {
 // Verdict is the word for a ratio.
 type Verdict string
 
-// Verdicts. Faster, Slower, Same and Inconclusive stand for better, worse, tied and undecided. Only older versions
-// gave the three that begin with "looks".
+// Verdicts. Faster, Slower, Same and Inconclusive stand for better, worse, tied and undecided.
 const (
 	Faster        Verdict = "faster"
 	Slower        Verdict = "slower"
 	Same          Verdict = "same"
-	LooksFaster   Verdict = "looks faster"
-	LooksSlower   Verdict = "looks slower"
-	LooksSame     Verdict = "looks the same"
 	Inconclusive  Verdict = "inconclusive"
 	NotComparable Verdict = "not comparable"
 )
@@ -280,14 +271,10 @@ type Ratio struct {
 	P        float64  `json:"p"`
 	PHolm    float64  `json:"p_holm"` // corrected over the cells of one report; the verdict does not use it
 	Verdict  Verdict  `json:"verdict"`
-	// Indicative is false; older versions set it with "looks".
-	Indicative bool    `json:"indicative"`
-	Band       float64 `json:"band"`
+	Band     float64  `json:"band"`
 	// Outcome is the verdict as in a [Decision]; "" without a ratio. Sides of different durability have one too.
 	Outcome string `json:"outcome,omitempty"`
-	// Deprecated: see [Duet].
-	Duet  bool   `json:"duet,omitempty"`
-	Means string `json:"means,omitempty"` // see [Decision]
+	Means   string `json:"means,omitempty"` // see [Decision]
 }
 
 // PairedRatio compares pairs from the same blocks by their log-ratios b/a.

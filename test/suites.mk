@@ -94,7 +94,7 @@ suite-client-sim-old: history #: that simulation must fail each guarantee with a
 
 # The real programs, on 127.0.0.1, .2 and .3.
 
-UPGRADES_FROM := 96aa08e 78ad959 93a815b 889325c 1d9181f 0722e09
+UPGRADES_FROM := 0722e09
 DRILLS         = -tags drills ./test/drills
 SIDE_BY_SIDE   = $(if $(SHORT),-parallel 4)
 
@@ -180,7 +180,7 @@ suite-java-clients: peer-rocketmq peer-rocketmq-grpc #: rmqbench loads rmq and A
 # The manual.
 
 # The manuals of 0.5, the fifth release, and of all later ones.
-MANUALS ?= $(wordlist 5,$(words $(RELEASED)),$(RELEASED))
+MANUALS ?= $(UPGRADES_FROM)
 
 suite-manuals: history $(if $(SHORT),,k8s-install) #: the commands, files and policies in the manuals of earlier releases, with today's programs (root)
 	RMQ_MANUALS="$(MANUALS)" RMQ_HELM=$(if $(SHORT),,$(HELM)) $(call suite-test) -run TestReleasedManuals ./test/docs $(if $(SHORT),,-full) $(ARGS)

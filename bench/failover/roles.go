@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"rmq/bench/driver/wire"
+	"rmq/internal/lab/cluster"
 )
 
 // roleTimes are two moments after an event; zero where there was none.
@@ -18,7 +18,7 @@ type roleTimes struct {
 }
 
 // roles searches the brokers' logs for the role changes after an event that hit struck at the given time.
-func roles(nodes []*wire.Node, struck *wire.Node, at time.Time) (r roleTimes, err error) {
+func roles(nodes []*cluster.Node, struck *cluster.Node, at time.Time) (r roleTimes, err error) {
 	for _, n := range nodes {
 		f, err := os.Open(n.Log)
 		if errors.Is(err, fs.ErrNotExist) {

@@ -15,6 +15,7 @@ import (
 	"rmq/bench"
 	"rmq/bench/driver/wire"
 	"rmq/internal/factor"
+	"rmq/internal/lab/ledger"
 	"rmq/replication/modes"
 	"rmq/results"
 )
@@ -111,8 +112,8 @@ func (o *Options) Check() error {
 		return bad("--topics=%d is out of range: use 1 to %d", o.Topics, bench.MaxTopics)
 	case o.Queues < 1 || o.Queues > bench.MaxQueues:
 		return bad("--queues=%d is out of range: use 1 to %d", o.Queues, bench.MaxQueues)
-	case o.Size < bench.HeaderBytes || o.Size > 1<<20:
-		return bad("--size=%d is out of range: use %d to %d bytes", o.Size, bench.HeaderBytes, 1<<20)
+	case o.Size < ledger.HeaderBytes || o.Size > 1<<20:
+		return bad("--size=%d is out of range: use %d to %d bytes", o.Size, ledger.HeaderBytes, 1<<20)
 	case o.MaxLog < 2*o.Log:
 		return bad("--max-log is below twice --log: the cluster would be full at once")
 	case o.JavaClient != "" && len(strings.Fields(o.JavaClient)) == 0:

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 
 	"rmq/bench"
-	"rmq/bench/driver/wire"
+	"rmq/internal/lab/cluster"
 	"rmq/internal/vfs"
 	"rmq/results"
 )
@@ -30,7 +30,7 @@ func (o *Options) fitDisk() (note string, err error) {
 	for {
 		u, err := vfs.OS.Usage(dir)
 		if err == nil {
-			nodes := wire.Spec{Repl: o.Repl}.Nodes()
+			nodes := cluster.Spec{Repl: o.Repl}.Nodes()
 			note, err := o.fit(u, nodes)
 			if note != "" {
 				o.say("%s", note)

@@ -80,7 +80,7 @@ func startOwn(ctx context.Context, o *Options, dir string, with rig) (Target, er
 		d.BrokerConf = append(slices.Clone(d.BrokerConf), "useTLS=true") // between the nodes too
 	}
 
-	spec := wire.Spec{
+	spec := cluster.Spec{
 		Flush:        o.Flush,
 		Write:        cmp.Or(o.Write, "pwrite"),
 		Conf:         factor.Conf(o.Extra),

@@ -71,7 +71,7 @@ func (f *storeFlags) options(dir string) (storetool.Options, error) {
 		MaxHashSlots:    f.slots,
 		MaxIndexEntries: f.entries,
 		MessageDelay:    f.delays,
-		Formats:         map[string]engine.Framing{"raft": raftlog.Framing{}},
+		Formats:         map[string]engine.Framing{"raft": raftlog.Framing()},
 	}
 
 	var err error

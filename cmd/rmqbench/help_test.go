@@ -45,9 +45,7 @@ func TestHelpAll(t *testing.T) {
 	require.Less(t, len(listed("run", "--help")), 25)
 	all := listed("--help-all")
 	newRunCmd(io.Discard, io.Discard).Flags().VisitAll(func(f *pflag.Flag) {
-		if f.Name != "smoke" {
-			require.Contains(t, all, f.Name)
-		}
+		require.Contains(t, all, f.Name)
 	})
 	for command, rare := range map[string]string{"run": "against", "report": "publish", "failover": "other-trials", "powercut": "add"} {
 		require.NotContains(t, listed(command, "--help"), rare)

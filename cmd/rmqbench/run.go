@@ -279,7 +279,7 @@ func (f *runFlags) askTargets(ctx context.Context, drivers []string) error {
 		return err
 	}
 	for _, t := range f.targets {
-		p, err := f.wire.AskClusterPromise(ctx, t.addr, t.chosen)
+		p, err := f.wire.AskPromise(ctx, t.addr, t.chosen)
 		if err != nil {
 			return &exitError{exitUsage, err}
 		}

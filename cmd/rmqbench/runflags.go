@@ -124,8 +124,6 @@ func (f *runFlags) declare(fl *pflag.FlagSet) {
 	fl.IntVar(&f.draft.MaxRounds, "max-rounds", 0, "add rounds without a --budget, until every comparison is decided or has this `number`")
 	fl.IntVar(&f.draft.Reps, "reps", 3, "a fixed `number` of rounds, without turns (default until decided)")
 	fl.BoolVar(&f.quick, "quick", false, "a first result within 90 seconds: flush × replication in one round; with --driver, --repl or --topics, flush × topics")
-	fl.BoolVar(&f.quick, "smoke", false, "the same as --quick")
-	fl.Lookup("smoke").Hidden = true
 	fl.StringArrayVar(&f.also, "also", nil,
 		"add the cells that the command would have with these `flags`, such as '--repl=raft --size=100B'; repeatable")
 	fl.Var(typed(&base.Warmup, factor.Duration, "2s"), "warmup", "`time` of load before a measurement (default 300ms or 2s; with --reps 2s)")
@@ -207,7 +205,7 @@ var alwaysRecorded = strings.Fields(`flush repl topics queues size producers win
 func (f *runFlags) effective() map[string]string {
 	m := map[string]string{}
 	f.all.VisitAll(func(fl *pflag.Flag) {
-		measures := groupOf(fl) != groupOutput && !slices.Contains([]string{"quick", "smoke", "host-timeout"}, fl.Name)
+		measures := groupOf(fl) != groupOutput && !slices.Contains([]string{"quick", "host-timeout"}, fl.Name)
 		if v := fl.Value.String(); measures && (v != fl.DefValue || slices.Contains(alwaysRecorded, fl.Name)) {
 			m[fl.Name] = v
 		}

@@ -116,12 +116,6 @@ func newOneSweepCmd(s *sweep.Sweep, stdout, stderr io.Writer) *cobra.Command {
 		outUsage += " (default results/" + s.Name + "-TIME)"
 	}
 	fl.StringVar(&o.Out, "out", o.Out, outUsage)
-
-	// TOPICS_FLAGS of `make topics` has these names.
-	aliases := map[string]string{"turns": "reps", "systems": "only"}
-	fl.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-		return pflag.NormalizedName(cmp.Or(aliases[name], name))
-	})
 	return cmd
 }
 

@@ -11,16 +11,17 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/bench/driver/wire"
+	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
 	"rmq/remoting"
 )
 
 // startMaster starts a broker at the name server of beside, or at a new one.
-func startMaster(t *testing.T, beside *wire.Cluster, name string, conf ...string) *wire.Cluster {
+func startMaster(t *testing.T, beside *cluster.Cluster, name string, conf ...string) *cluster.Cluster {
 	program, err := exec.LookPath("mqbroker")
 	require.NoError(t, err)
 	conf = append(conf, "flushIntervalCommitLog=10", "flushCommitLogThoroughInterval=10") // a run waits for the last flush
-	spec := wire.Spec{Flush: "async", SegmentBytes: 1 << 20, Beside: beside, Name: name, Conf: conf}
+	spec := cluster.Spec{Flush: "async", SegmentBytes: 1 << 20, Beside: beside, Name: name, Conf: conf}
 	c, err := wire.Start(t.Context(), wire.Driver{BinDir: filepath.Dir(program)}, t.TempDir(), spec)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Stop()) })
@@ -28,11 +29,11 @@ func startMaster(t *testing.T, beside *wire.Cluster, name string, conf ...string
 }
 
 // figureOf returns a number of a master's runtime information.
-func figureOf(t *testing.T, c *wire.Cluster, key string) int {
+func figureOf(t *testing.T, c *cluster.Cluster, key string) int {
 	client, err := remoting.NewClient(t.Context(), remoting.ClientOptions{})
 	require.NoError(t, err)
 	defer client.Close()
-	info, err := wire.RuntimeInfo(t.Context(), client, c.Nodes[0].Addr)
+	info, err := cluster.RuntimeInfo(t.Context(), client, c.Nodes[0].Addr)
 	require.NoError(t, err)
 	n, err := strconv.Atoi(info[key])
 	require.NoError(t, err)
@@ -45,7 +46,7 @@ const (
 )
 
 // onTarget runs a command against the name server of c, checks its exit code, and returns its output.
-func onTarget(t *testing.T, c *wire.Cluster, code int, command string) string {
+func onTarget(t *testing.T, c *cluster.Cluster, code int, command string) string {
 	t.Helper()
 	more := []string{"--target=" + c.NameServer, "--out=" + filepath.Join(t.TempDir(), "run")}
 	cmd := exec.CommandContext(t.Context(), "rmqbench", slices.Concat(strings.Fields(command), more)...)

@@ -70,7 +70,7 @@ func runTrace(ctx context.Context, dir string, f *traceFlags, stdout, stderr io.
 	store := storetool.Options{
 		Dir:          onlyMember(dir),
 		CommitLogDir: f.commitLog,
-		Formats:      map[string]engine.Framing{raftlog.FormatRaft: raftlog.Framing{}},
+		Formats:      map[string]engine.Framing{raftlog.FormatRaft: raftlog.Framing()},
 	}
 
 	var r trace.Report

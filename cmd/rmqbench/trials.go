@@ -20,6 +20,7 @@ import (
 	"rmq/cmd/rmqbench/internal/resultdir"
 	"rmq/internal/factor"
 	"rmq/internal/host"
+	"rmq/internal/lab/ledger"
 	"rmq/results"
 )
 
@@ -83,7 +84,7 @@ func (f *trialFlags) planTrials(ctx context.Context, fault string) (p bench.Plan
 	p.Resume = true // --out may hold a benchmark of the same settings
 	for i := range p.Cells {
 		c := &p.Cells[i]
-		c.SizeBytes = max(c.SizeBytes, bench.HeaderBytes)
+		c.SizeBytes = max(c.SizeBytes, ledger.HeaderBytes)
 		if c.Fault() != fault {
 			return p, usage("--also with --fault: this command injects one kind, use rmqbench run")
 		}

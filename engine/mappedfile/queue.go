@@ -152,9 +152,6 @@ func Open(o Options) (*MappedFileQueue, error) {
 	return q, nil
 }
 
-// FileBytes is the size of every file.
-func (q *MappedFileQueue) FileBytes() int64 { return q.o.FileBytes }
-
 // Dir returns the directory of the files.
 func (q *MappedFileQueue) Dir() string { return q.o.Dir }
 

@@ -49,3 +49,8 @@ func Metric() prometheus.Collector {
 	}
 	return prometheus.NewGaugeFunc(opts, func() float64 { return 1 })
 }
+
+// TooOld is the advice for a peer whose handshake lacks what every node of 1.0 sends.
+func TooOld(peer string) string {
+	return peer + " runs a release before 1.0: upgrade all nodes to 1.0 first, or stop them all for the upgrade"
+}

@@ -23,7 +23,7 @@ var errCopy = errors.New("its directory is a copy of that of a node in this pair
 // to peer with automatic failover.
 func (s *Service) contest(c *peerConn, h Header, peer side) (*failover.Hello, error) {
 	me := side{s.identity(), c.header(FrameWelcome).Group}
-	if h.Type != FrameHello || peer.Pair == nil || mismatch(me, peer).Refuse != "" {
+	if h.Type != FrameHello || mismatch(me, peer).Refuse != "" {
 		return nil, nil
 	}
 	s.roles.mu.Lock()

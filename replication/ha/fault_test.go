@@ -17,6 +17,7 @@ import (
 	"rmq/internal/crashtest"
 	"rmq/internal/lab/labtest"
 	"rmq/replication"
+	"rmq/replication/ha/internal/failover"
 )
 
 // Proves that a stream that is cut in the middle of frames, again and again, goes on where it was.
@@ -81,7 +82,7 @@ func newForger(t *testing.T, n *node, change func(*Hello)) *forger {
 	conn, err := net.Dial("tcp", n.s.Addr())
 	require.NoError(t, err)
 	t.Cleanup(func() { conn.Close() })
-	f := &forger{t, newPeerConn(n.s, conn), Hello{ID: "a:9", Cluster: n.o.Cluster, SegmentBytes: n.o.Engine.SegmentBytes}}
+	f := &forger{t, newPeerConn(n.s, conn), Hello{ID: "a:9", Cluster: n.o.Cluster, SegmentBytes: n.o.Engine.SegmentBytes, Pair: &failover.Hello{}}}
 	if change != nil {
 		change(&f.self)
 	}
@@ -108,6 +109,14 @@ func (f *forger) ends() (text string) {
 			text = string(body)
 		}
 	}
+}
+
+// Proves that a slave of a release before 1.0 gets advice.
+func TestOlderSlaveIsRejected(t *testing.T) {
+	f := newForger(t, master(t, syncMode), nil)
+	f.self.Pair = nil
+	require.NoError(t, f.c.writeJSON(FrameHello, f.self))
+	require.Contains(t, f.ends(), "a:9 runs a release before 1.0: upgrade all nodes to 1.0 first")
 }
 
 // Proves that a new slave counts as in sync from its first ack on, not from its hello: only then has it stored its group.

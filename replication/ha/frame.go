@@ -134,11 +134,6 @@ func AppendHeader(dst []byte, h Header, body []byte) []byte {
 	return be.AppendUint32(dst, sum)
 }
 
-// AppendFrame appends a whole frame.
-func AppendFrame(dst []byte, h Header, body []byte) []byte {
-	return append(AppendHeader(dst, h, body), body...)
-}
-
 // ParseHeader reads the header at the start of b. Its checksum covers the body as well: see
 // [CheckBody].
 func ParseHeader(b []byte) (Header, error) {

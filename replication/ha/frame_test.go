@@ -22,7 +22,7 @@ func TestFrames(t *testing.T) {
 		h := someHeader(rng, ft)
 		body := make([]byte, min(ft.maxBody(), rng.IntN(300)))
 		h.Len = len(body)
-		b := AppendFrame(nil, h, body)
+		b := appendFrame(nil, h, body)
 		got, gotBody, err := ParseFrame(b)
 		require.NoError(t, err)
 		require.Equal(t, h, got)
@@ -73,7 +73,7 @@ func TestFrameGolden(t *testing.T) {
 		0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0x10, 0, 0, 0, 0, 0, 0, 0, 0x0F, 0xA0,
 		0, 0, 0, 0, 0, 0, 0x13, 0x88, 0, 0, 0, 2,
 	}
-	got := AppendFrame(nil, h, []byte("ab"))
+	got := appendFrame(nil, h, []byte("ab"))
 	require.Equal(t, want, got[:52])
 	require.Equal(t, "ab", string(got[56:]))
 }
@@ -111,14 +111,14 @@ func TestStockWire(t *testing.T) {
 func FuzzFrame(f *testing.F) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	for ft := FrameGreeting; ft < frameTypesEnd; ft++ {
-		f.Add(AppendFrame(nil, someHeader(rng, ft), make([]byte, min(ft.maxBody(), 10))))
+		f.Add(appendFrame(nil, someHeader(rng, ft), make([]byte, min(ft.maxBody(), 10))))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		h, body, err := ParseFrame(b)
 		if err != nil {
 			return
 		}
-		require.Equal(t, b[:HeaderBytes+h.Len], AppendFrame(nil, h, body))
+		require.Equal(t, b[:HeaderBytes+h.Len], appendFrame(nil, h, body))
 		switch h.Type {
 		case FrameHello, FrameAnnounce:
 			_, _ = parseHello(body)
@@ -139,4 +139,8 @@ func FuzzStockHeader(f *testing.F) {
 		}
 		require.Equal(t, b[:stockHeaderBytes], appendStockHeader(nil, pos, n))
 	})
+}
+
+func appendFrame(dst []byte, h Header, body []byte) []byte {
+	return append(AppendHeader(dst, h, body), body...)
 }

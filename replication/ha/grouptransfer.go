@@ -20,7 +20,6 @@ type replica struct {
 	stock  bool   // it is an Apache slave
 	client string // where clients reach it
 	addr   string // its replication port; for an Apache slave, the remote address
-	old    bool   // it needs the tables of the broker as documents
 
 	forgotten bool // an operator has removed it on purpose; its position still counts for expendable
 
@@ -435,18 +434,6 @@ func (g *GroupTransfer) expendable(id string, start int64) bool {
 		return start <= g.store.Flushed()
 	}
 	return r.conn == nil && r.written <= g.store.Flushed()
-}
-
-// oldNodes reports whether a connected slave needs the tables of the broker as documents.
-func (g *GroupTransfer) oldNodes() bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, r := range g.replicas {
-		if r.conn != nil && r.old {
-			return true
-		}
-	}
-	return false
 }
 
 // forget hides a disconnected replica from peers, and reports whether there is one with this id.

@@ -14,6 +14,7 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/run"
+	"rmq/internal/version"
 	"rmq/replication"
 	"rmq/replication/ha/internal/failover"
 	"rmq/replication/ha/internal/role"
@@ -262,6 +263,8 @@ func (s *Service) obey(
 	s.mu.Unlock()
 	want := decide(side{w.Hello, group}, side{me, own})
 	switch {
+	case !w.Tables:
+		return errors.New(version.TooOld(w.ID))
 	// The master has lost messages that this slave still has, and wants them back.
 	case want.Ahead && w.Do == StepPull:
 		s.applying.Lock()
@@ -324,7 +327,7 @@ func (s *Service) adopt(ctx context.Context, c *peerConn, w Welcome, group uint6
 	s.mClient = w.Client
 	s.mClientSent = true
 	s.mStock = false
-	s.mOld = !w.Tables
+	s.mOld = false
 	s.why = ""
 
 	if !slices.ContainsFunc(rec.Peers, func(p knownPeer) bool { return p.ID == w.ID && p.Until == 0 }) {

@@ -12,6 +12,7 @@ import (
 	"rmq/internal/reach"
 	"rmq/internal/run"
 	"rmq/internal/sharedkey"
+	"rmq/internal/version"
 	"rmq/internal/watermark"
 	"rmq/replication"
 	"rmq/replication/ha/internal/failover"
@@ -166,6 +167,10 @@ func (s *Service) serve(ctx context.Context, c *peerConn, known func()) error {
 // meet answers the handshake of a peer. From both logs it decides which node leads, and where the log of the slave has
 // to continue.
 func (s *Service) meet(ctx context.Context, c *peerConn, h Header, peer side) error {
+	if h.Type == FrameHello && peer.Pair == nil {
+		c.refuse(version.TooOld(peer.ID))
+		return errors.New(version.TooOld(peer.ID))
+	}
 	// A peer with a newer epoch ends the start-up wait at once: this node will follow. All others wait for its end.
 	if h.Type == FrameHello && peer.Epochs.Last() <= s.epochs.Load().Last() {
 		if err := s.reportAndWait(ctx, peer); err != nil {
@@ -205,7 +210,7 @@ func (s *Service) meet(ctx context.Context, c *peerConn, h Header, peer side) er
 	switch {
 	case elect:
 		is = replication.Leader
-	case h.Type == FrameHello && peer.Pair != nil && rules == nil && is == replication.Leader && s.state().Rules && got.Refuse == "":
+	case h.Type == FrameHello && rules == nil && is == replication.Leader && s.state().Rules && got.Refuse == "":
 		return nil // it has begun to lead meanwhile, and a welcome without the rules would end the partnership
 	}
 	switch {
@@ -339,7 +344,6 @@ func (s *Service) replicate(ctx context.Context, c *peerConn, peer side, pos int
 			r.written = pos
 			r.client = peer.Client
 			r.addr = peer.Listen
-			r.old = !peer.Tables
 		})
 	}
 	if err := s.noteSlave(c, &peer.Hello, connect); err != nil {
@@ -387,10 +391,7 @@ func (s *Service) replicate(ctx context.Context, c *peerConn, peer side, pos int
 
 // takeAcks reads acks. An ack beyond what was sent does not come from a slave of this log.
 func (s *Service) takeAcks(c *peerConn) error {
-	c.limit = 0
-	if c.pair.peer.Pair != nil {
-		c.limit = FramePair.maxBody()
-	}
+	c.limit = FramePair.maxBody()
 	for {
 		h, body, err := c.read()
 		if err != nil {
@@ -506,9 +507,6 @@ func (s *Service) sendMeta(ctx context.Context, c *peerConn) error {
 			seq = d.seq
 			// Store the number before the write: takeAcks refuses an ack of a document that was not sent.
 			c.metaSent.Store(seq)
-			if d.make != nil {
-				d.doc = d.make()
-			}
 			if len(d.doc) > MaxMetaBytes {
 				s.o.Logger.Error("a metadata table is too large for the slaves: they keep what they have of it",
 					"table", d.name, "bytes", len(d.doc), "limit", MaxMetaBytes)

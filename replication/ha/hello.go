@@ -28,11 +28,11 @@ type Hello struct {
 	LeaderClient string `json:"leaderClient,omitempty"`
 	// Former masters that a leader has not reached since they were replaced. The next node to be promoted calls them.
 	Formers []string `json:"formers,omitempty"`
-	// Tables is set if this node finds the tables of the broker in the log. Releases up to 78ad959 need them as documents.
+	// Tables is always set: a node of 1.0 would take its absence for an older release, and send metadata as documents.
 	Tables bool `json:"tables,omitempty"`
 	// Users is the result of Options.Users at the side that has dialled, unless that requires keys.
 	Users string `json:"users,omitempty"`
-	// Pair is set by a node that dials, unless it runs a release up to 889325c2, and by a master with automatic failover.
+	// Pair is set by a node that dials, and by a master with automatic failover.
 	Pair *failover.Hello `json:"pair,omitempty"`
 	// Successor is the id of the slave for which this node has stepped down.
 	Successor string `json:"successor,omitempty"`

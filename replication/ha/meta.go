@@ -18,7 +18,6 @@ import (
 type document struct {
 	name string
 	doc  []byte
-	make func() []byte
 	seq  int64
 }
 
@@ -101,25 +100,14 @@ func (s *Service) SaveMeta(ctx context.Context, name string, doc []byte) error {
 	return nil
 }
 
-// MetaChanged implements [replication.LateMeta]. It is false under Sync, where slaves have to have the document first.
-func (s *Service) MetaChanged(name string, doc func() []byte) bool {
-	if s.transfer.sync.Load() || s.enter() != nil {
+// FollowsApache reports whether the master of this node is Apache's broker, which keeps metadata outside the log.
+func (s *Service) FollowsApache() bool {
+	if s.Role() == replication.Leader {
 		return false
 	}
-	s.docs.put(document{name: name, make: doc})
-	s.submit.RUnlock()
-	return true
-}
-
-// OldNodes reports whether a connected slave, or the master of this node, keeps the tables of the broker outside the
-// log, as releases up to 78ad959 do, and Apache as a master. Slaves of Apache request the tables themselves.
-func (s *Service) OldNodes() bool {
-	if s.Role() != replication.Leader {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		return s.mOld
-	}
-	return s.transfer.oldNodes()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mOld
 }
 
 var errSlaveTimeout = errors.New("slaveTimeout has passed")

@@ -88,9 +88,9 @@ func TestStrangersGetNothing(t *testing.T) {
 	require.NoError(t, err)
 	for name, says := range map[string][]byte{
 		"the words of a slave again":      heard,
-		"a hello without proof":           AppendFrame(append([]byte(nil), ownPreamble[:]...), Header{Type: FrameHello}, body),
-		"an ack without a hello":          AppendFrame(append([]byte(nil), ownPreamble[:]...), Header{Type: FrameAck, Pos: 1 << 20}, nil),
-		"an announcement of a new master": AppendFrame(append([]byte(nil), ownPreamble[:]...), Header{Type: FrameAnnounce, Epoch: 99}, body),
+		"a hello without proof":           appendFrame(append([]byte(nil), ownPreamble[:]...), Header{Type: FrameHello}, body),
+		"an ack without a hello":          appendFrame(append([]byte(nil), ownPreamble[:]...), Header{Type: FrameAck, Pos: 1 << 20}, nil),
+		"an announcement of a new master": appendFrame(append([]byte(nil), ownPreamble[:]...), Header{Type: FrameAnnounce, Epoch: 99}, body),
 		"a slave of Apache, not admitted": make([]byte, stockReportBytes),
 	} {
 		answer, _ := io.ReadAll(stockSlave(t, m, says)) // it may be reset

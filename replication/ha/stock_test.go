@@ -226,11 +226,11 @@ func TestSilenceReplacesNoTables(t *testing.T) {
 	require.NoError(t, conn.SetDeadline(time.Now().Add(soon)))
 	_, err = io.ReadFull(conn, make([]byte, stockReportBytes))
 	require.NoError(t, err)
-	require.False(t, s.s.OldNodes())
+	require.False(t, s.s.FollowsApache())
 
 	_, err = conn.Write(appendStockHeader(nil, end, 0))
 	require.NoError(t, err)
-	eventually(t, s.s.OldNodes, "the tables are wanted")
+	eventually(t, s.s.FollowsApache, "the tables are wanted")
 	require.NoError(t, conn.Close())
 }
 

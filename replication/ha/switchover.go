@@ -77,11 +77,8 @@ func (s *Service) successor(ctx context.Context, id string) (*peerConn, error) {
 	if partner, ok := s.state().Session.(*peerConn); ok && id == "" {
 		c = partner
 	}
-	switch {
-	case c == nil:
+	if c == nil {
 		return nil, fmt.Errorf("%s is not connected: start it; mqadmin haStatus lists the slaves", cmp.Or(id, "its slave"))
-	case c.pair.peer.Pair == nil:
-		return nil, fmt.Errorf("%s runs an older release: upgrade it first, or use mqshutdown and promote", c.pair.peer.ID)
 	}
 
 	to := c.pair.peer

@@ -9,7 +9,6 @@ import (
 	"io"
 	"maps"
 	"math"
-	"slices"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -183,10 +182,4 @@ func (n *Node) SaveMeta(ctx context.Context, name string, doc []byte) error {
 	case <-ctx.Done():
 		return n.outcome(ctx.Err())
 	}
-}
-
-// OldNodes reports whether a connected member keeps the tables of the broker in entries of their own, as releases up
-// to 78ad959 do.
-func (n *Node) OldNodes() bool {
-	return slices.ContainsFunc(n.net.Known(), (*transport.Peer).NeedsDocuments)
 }

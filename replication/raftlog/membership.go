@@ -25,19 +25,12 @@ func (n *Node) handle(ctx context.Context, from transport.Hello, k transport.Kin
 		return decoded(body, func(s identity.PeerInfo) (any, error) {
 			// The request has the same facts about the other node as the answer has about this one.
 			n.admission.Observe(&s)
-			mine, err := n.admission.Look()
-			if s.Amnesia && mine.Leader == "" && from.Lineage == nil {
-				// An older release does not flag its votes. It may have been in the majority that acked what this node lacks.
-				n.gaps.pending.raise()
-			}
-			return mine, err
+			return n.admission.Look()
 		})
 	case transport.KindJoin:
 		return decoded(body, func(j identity.Join) (any, error) { return struct{}{}, n.letIn(j) })
 	case transport.KindSnapshot:
 		return decoded(body, func(s transport.SnapshotOffer) (any, error) { return n.install(ctx, from, &s) })
-	case transport.KindFrame:
-		return decoded(body, func(q repair.FrameQuery) (any, error) { return repair.ReadFrame(n.logs, q) })
 	case transport.KindPing:
 		if string(body) == transport.DiskPing {
 			return struct{}{}, n.disk.Sync(ctx)

@@ -135,11 +135,6 @@ type Beside struct {
 	Run      string // the archive with the run; "" without one
 }
 
-// Publish is [Renderer.PublishPage] for a page that has one picture beside it.
-func (r *Renderer) Publish(w io.Writer, picture string) error {
-	return r.PublishPage(w, Beside{Rates: picture})
-}
-
 // publishable returns why the run, which has these tables, cannot be published as a comparison; nil if it can.
 func (r *Renderer) publishable(tables []*systemsTable) error {
 	if len(tables) == 0 && r.run.Manifest.Complete {

@@ -145,7 +145,7 @@ func TestPublishNothingUnfair(t *testing.T) {
 	var text, page, picture bytes.Buffer
 	require.NoError(t, r.Text(&text))
 	require.Contains(t, text.String(), "linger 5ms", "the report of the run itself has everything")
-	require.NoError(t, r.Publish(&page, "benchmarks.svg"))
+	require.NoError(t, r.PublishPage(&page, report.Beside{Rates: "benchmarks.svg"}))
 	require.NoError(t, r.Picture(&picture))
 	require.Regexp(t, `(?s)^# Benchmarks\n.*\nLoad: [^\n]*64 producers.*Synchronous producers say little`, page.String())
 	require.NotContains(t, page.String(), "linger 5ms")
@@ -161,7 +161,7 @@ func TestPublish(t *testing.T) {
 	r, err := report.New(st)
 	require.NoError(t, err)
 	var page, picture bytes.Buffer
-	require.NoError(t, r.Publish(&page, "benchmarks.svg"))
+	require.NoError(t, r.PublishPage(&page, report.Beside{Rates: "benchmarks.svg"}))
 	require.NoError(t, r.Picture(&picture))
 	for _, want := range []string{"](benchmarks.svg)", "## Fsync, 1 node", "| Apache Kafka 4.4.0 |", "- nats is not installed", "\nrmqbench run --flush", "Sapphire Rapids"} {
 		require.Contains(t, page.String(), want)
@@ -187,7 +187,7 @@ func TestPublish(t *testing.T) {
 	require.NoError(t, st.WriteManifest(m))
 	r, err = report.New(st)
 	require.NoError(t, err)
-	require.ErrorIs(t, r.Publish(&page, ""), report.ErrNotPublishable)
+	require.ErrorIs(t, r.PublishPage(&page, report.Beside{}), report.ErrNotPublishable)
 	require.ErrorIs(t, r.PublishSummary(&page, report.Beside{}), report.ErrNotPublishable)
 
 	// What an interrupted run has finished can be published: not the round in which one part is missing.
@@ -208,7 +208,7 @@ func TestPublish(t *testing.T) {
 	r, err = r.Whole()
 	require.NoError(t, err)
 	page.Reset()
-	require.NoError(t, r.Publish(&page, ""))
+	require.NoError(t, r.PublishPage(&page, report.Beside{}))
 	require.Contains(t, page.String(), "in 3 rounds of 3s")
 }
 
@@ -308,7 +308,7 @@ func TestPublishPointsToUsualSetting(t *testing.T) {
 			}
 		}})
 		var page strings.Builder
-		require.NoError(t, r.Publish(&page, "rates.svg"))
+		require.NoError(t, r.PublishPage(&page, report.Beside{Rates: "rates.svg"}))
 		return page.String()
 	}
 	page := publish("none", "raft")

@@ -216,7 +216,7 @@ func TestWinsAreTrue(t *testing.T) {
 	} {
 		secondClass := p99(c.outcomes[0].cell[1:], 1) // a page with one class names no fastest
 		r := open(t, known(4, append(c.outcomes, secondClass)...))
-		require.Regexp(t, c.fastest, written(t, func(w io.Writer) error { return r.Publish(w, "") }))
+		require.Regexp(t, c.fastest, written(t, func(w io.Writer) error { return r.PublishPage(w, report.Beside{}) }))
 		require.Contains(t, written(t, func(w io.Writer) error { return report.Overview(w, []*report.Renderer{r}, nil) }), c.overview)
 	}
 }

@@ -21,10 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var update = flag.Bool("update", false, "write the comments of each aliases.go")
-
-// opaque are the aliases without exported fields that no user needs. They exist because a release had their names.
-var opaque = []string{"CommitLog", "ConsumeQueue", "LogStore", "Batch", "StableStore", "SnapshotStore"}
+var update = flag.Bool("update", false, "write the comments of engine/aliases.go")
 
 // source is a parsed package.
 type source struct {
@@ -77,12 +74,7 @@ func prefixLines(prefix, text string) (out string) {
 // Proves that `go doc` shows the fields and methods of every type. It does not follow an alias, so the comment of
 // each must repeat the declaration.
 func TestAliasesShowTheirFields(t *testing.T) {
-	for _, dir := range []string{"engine", "replication/raftlog"} {
-		t.Run(dir, func(t *testing.T) { checkAliases(t, dir) })
-	}
-}
-
-func checkAliases(t *testing.T, dir string) {
+	const dir = "engine"
 	aliasesFile := "../../" + dir + "/aliases.go"
 	have, err := os.ReadFile(aliasesFile)
 	require.NoError(t, err)
@@ -93,7 +85,7 @@ func checkAliases(t *testing.T, dir string) {
 	for _, d := range whole.Types {
 		spec := d.Decl.Specs[0].(*ast.TypeSpec)
 		target, ok := spec.Type.(*ast.SelectorExpr)
-		if !ok || slices.Contains(opaque, d.Name) {
+		if !ok {
 			continue
 		}
 		require.Equal(t, "aliases.go", filepath.Base(whole.fset.File(spec.Pos()).Name()), "move %s there", d.Name)

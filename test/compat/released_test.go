@@ -59,7 +59,7 @@ func verifyAll(t *testing.T, dir string) {
 	members, _ := filepath.Glob(dir + "/*/*/commitlog")
 	for _, log := range append(plain, members...) {
 		root := filepath.Dir(log)
-		s, err := storetool.Open(storetool.Options{Dir: root, Formats: map[string]engine.Framing{"raft": raftlog.Framing{}}})
+		s, err := storetool.Open(storetool.Options{Dir: root, Formats: map[string]engine.Framing{"raft": raftlog.Framing()}})
 		require.NoError(t, err)
 		r, err := s.Verify(t.Context(), storetool.VerifyOptions{Others: broker.VerifyFiles(vfs.OS, root)})
 		require.NoError(t, err)

@@ -34,22 +34,6 @@ var exceptions = []exception{
 		"keys", `mqbroker flushDiskType: the default was "ASYNC_FLUSH"`,
 		"A power cut lost acknowledged messages.",
 	},
-	{
-		"keys", `tls.server.need.client.auth=require: .*clients without TLS`,
-		"Outside the mode enforcing, a client avoided the required certificate by connecting without TLS.",
-	},
-	{
-		"keys", `tls.server.authClient=true: .*no client is asked for a certificate`,
-		"The key alone verified nobody: a client without a certificate was served.",
-	},
-	{
-		"policies", `^889325c request \w*(USER|ACL)\w*: it needed "Cluster Update", and needs "super user"`,
-		"A user with Update on the cluster could grant itself every right.",
-	},
-	{
-		"policies", `^889325c \| read dead letters .*: allows dead-letter t g: denied`,
-		"The right to a group's dead letters disclosed messages of topics that the user may not read.",
-	},
 }
 
 var full = flag.Bool("full", false, "also play the guides of earlier releases that a newer manual has unchanged")

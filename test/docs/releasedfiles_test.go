@@ -184,7 +184,7 @@ var companions = map[string]string{
 func (v *verdicts) keys(t *testing.T, r *release) {
 	const ignored = "Ignored keys"
 	try := v.host(t, r, "export NAMESRV_ADDR=127.0.0.1:9876")
-	for _, server := range []string{"mqbroker", "mqnamesrv"} { // the exceptions must not hide this
+	for _, server := range []string{"mqbroker", "mqnamesrv"} {
 		const mutual = "\ntls.server.mode=enforcing\ntls.server.need.client.auth=require\ntls.server.authClient=true"
 		try(server+" with mutual TLS", loading(server, certificates+mutual))
 	}

@@ -44,7 +44,7 @@ func contents(t *testing.T, dir string) (all []string) {
 func storeAt(dir string) storetool.Options {
 	return storetool.Options{
 		Dir: dir, MaxHashSlots: 50, MaxIndexEntries: 1000,
-		Formats: map[string]engine.Framing{raftlog.FormatRaft: raftlog.Framing{}},
+		Formats: map[string]engine.Framing{raftlog.FormatRaft: raftlog.Framing()},
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"rmq/bench"
+	"rmq/internal/lab/ledger"
 	"rmq/internal/run"
 	"rmq/internal/vfs"
 	"rmq/message"
@@ -227,7 +228,7 @@ func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
 // readTopics hands the messages that pass a filter to the auditor.
 func readTopics(ctx context.Context, client Client, topics []string, a *bench.Auditor, passes func(body []byte) bool) error {
 	for _, topic := range topics {
-		queues := map[int32]*bench.QueueReader{}
+		queues := map[int32]*ledger.QueueReader{}
 		take := func(queue int32, offset int64, body []byte) {
 			if queues[queue] == nil {
 				queues[queue] = a.Queue(topic, queue)

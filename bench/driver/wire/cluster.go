@@ -21,21 +21,21 @@ import (
 
 // loaded is the cluster under load: child processes, or an external cluster, which rmqbench has not started.
 type loaded struct {
-	brokers  []string          // masters
-	topology string            // a description for the results
-	config   map[string]string // as its first master reports it
-	own      *Cluster          // nil for the null server and an external cluster
-	more     []*Cluster        // the further masters beside own
-	external running.Cluster   // empty unless the cluster is external
-	null     *cluster.Process  // the null server; else nil
-	bucket   bucket            // of own
-	pids     []int             // of the brokers of an external cluster on this machine
-	stock    bool              // external, and not of our brokers
+	brokers  []string           // masters
+	topology string             // a description for the results
+	config   map[string]string  // as its first master reports it
+	own      *cluster.Cluster   // nil for the null server and an external cluster
+	more     []*cluster.Cluster // the further masters beside own
+	external running.Cluster    // empty unless the cluster is external
+	null     *cluster.Process   // the null server; else nil
+	bucket   bucket             // of own
+	pids     []int              // of the brokers of an external cluster on this machine
+	stock    bool               // external, and not of our brokers
 }
 
 // SpecOf returns the cluster that a cell is measured on.
-func SpecOf(c results.Cell, segmentBytes int64) Spec {
-	spec := Spec{
+func SpecOf(c results.Cell, segmentBytes int64) cluster.Spec {
+	spec := cluster.Spec{
 		Flush: c.Flush, Write: c.Write, Repl: c.Repl, SegmentBytes: segmentBytes,
 		Network:  wan.Shape{RoundTrip: c.Duration(results.FactorLinkDelay), BytesPerS: c.Bytes(results.FactorLinkRate)},
 		Machines: c.Fault() == results.FaultMachine,
@@ -132,7 +132,7 @@ func findCluster(ctx context.Context, client *remoting.Client, target, name stri
 	for _, set := range found.Writable() {
 		addr := set.BrokerAddrs[0]
 		cl.brokers = append(cl.brokers, addr)
-		if table, err := RuntimeInfo(ctx, client, addr); err == nil {
+		if table, err := cluster.RuntimeInfo(ctx, client, addr); err == nil {
 			versions[table["brokerVersionDesc"]]++
 			// Only brokers of ours report logFlushTimes.
 			cl.stock = cl.stock || table["logFlushTimes"] == ""
@@ -200,7 +200,7 @@ func value(n *int64) int64 {
 
 // Count adds the usage of the processes of c on this machine to the counters, and the figures that its brokers report.
 // Flushes, writes, stalls and lag are taken from the leader alone.
-func Count(c *Cluster, client *remoting.Client, to *bench.Counters, leader string) {
+func Count(c *cluster.Cluster, client *remoting.Client, to *bench.Counters, leader string) {
 	to.AddProcess(c.NameServerPID())
 	ctx, cancel := context.WithTimeout(context.Background(), countTimeout)
 	defer cancel()
@@ -213,7 +213,7 @@ func Count(c *Cluster, client *remoting.Client, to *bench.Counters, leader strin
 		own.AddProcess(n.PID())
 		to.AddProcess(n.PID())
 
-		table, err := RuntimeInfo(ctx, client, n.Addr)
+		table, err := cluster.RuntimeInfo(ctx, client, n.Addr)
 		if err != nil {
 			// The broker is busy. The series gets a gap.
 			continue

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"rmq/bench"
+	"rmq/internal/lab/cluster"
 	"rmq/remoting/protocol"
 )
 
@@ -15,7 +16,7 @@ func HandOver(ctx context.Context, s bench.Session) error {
 	if err != nil {
 		return err
 	}
-	return Ask(ctx, s.(*session).client, leader.Addr, protocol.NewRequest(protocol.RequestTransferLeader), nil)
+	return cluster.Ask(ctx, s.(*session).client, leader.Addr, protocol.NewRequest(protocol.RequestTransferLeader), nil)
 }
 
 // KillLeader ends the process of the member that leads the group of a session, as a crash does.
@@ -65,7 +66,7 @@ func Lag(ctx context.Context, of bench.Session, group string) (lag int64, err er
 	req := protocol.NewRequest(protocol.RequestGetConsumeStats)
 	protocol.EncodeExt(req, protocol.GetConsumeStatsHeader{ConsumerGroup: group, Topic: s.cell.Topics[0]})
 	var stats protocol.ConsumeStats
-	err = Ask(ctx, s.client, s.cluster.brokers[0], req, &stats)
+	err = cluster.Ask(ctx, s.client, s.cluster.brokers[0], req, &stats)
 	for _, q := range stats.OffsetTable {
 		lag += q.BrokerOffset - q.ConsumerOffset
 	}

@@ -19,7 +19,7 @@ const probeTopic = "BenchProbe"
 // victim is a cluster of ours under a fault.
 type victim struct {
 	*session
-	struck  []*Node
+	struck  []*cluster.Node
 	machine *cluster.Machine // nil unless the fault is its loss
 }
 
@@ -65,7 +65,7 @@ func (v *victim) aim(ctx context.Context) (processes []bench.Process, err error)
 		if err != nil {
 			return nil, err
 		}
-		v.struck = []*Node{leader}
+		v.struck = []*cluster.Node{leader}
 	}
 	for _, n := range v.struck {
 		processes = append(processes, n.Process)

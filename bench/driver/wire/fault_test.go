@@ -78,7 +78,7 @@ func TestLostMachineIsSilent(t *testing.T) {
 	labtest.Needs(t, losesMachines)
 	t.Parallel()
 	ctx := t.Context()
-	c, err := wire.Start(ctx, wire.Driver{BinDir: programs}, t.TempDir(), wire.Spec{Flush: "async", Repl: "async", SegmentBytes: 16 << 20, Machines: true})
+	c, err := wire.Start(ctx, wire.Driver{BinDir: programs}, t.TempDir(), cluster.Spec{Flush: "async", Repl: "async", SegmentBytes: 16 << 20, Machines: true})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, c.Stop()) }()
 	master, slave := c.Nodes[0], c.Nodes[1]
@@ -92,7 +92,7 @@ func TestLostMachineIsSilent(t *testing.T) {
 	require.NoError(t, slave.Freeze())
 	const size = 64 << 10
 	for range 100 {
-		require.NoError(t, wire.Ask(ctx, client, master.Addr, sendTo("T", 0, make([]byte, size)), nil))
+		require.NoError(t, cluster.Ask(ctx, client, master.Addr, sendTo("T", 0, make([]byte, size)), nil))
 	}
 	m, err := c.MachineOf(master)
 	require.NoError(t, err)
@@ -102,7 +102,7 @@ func TestLostMachineIsSilent(t *testing.T) {
 
 	soon, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	_, err = wire.RuntimeInfo(soon, client, master.Addr)
+	_, err = cluster.RuntimeInfo(soon, client, master.Addr)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	_, err = (&net.Dialer{Timeout: 200 * time.Millisecond}).DialContext(ctx, "tcp", master.Addr)
 	require.True(t, os.IsTimeout(err), "%v", err)

@@ -10,6 +10,7 @@ import (
 
 	"rmq/bench/driver/wire"
 	"rmq/client"
+	"rmq/internal/lab/cluster"
 	"rmq/internal/run"
 )
 
@@ -17,7 +18,7 @@ import (
 // CPU of its process in percent of a core, and its reads and writes, while they watch that it leads and while they do not.
 func BenchmarkHeldPulls(b *testing.B) {
 	const clients, watched = 2000, 10 * time.Second
-	cl, err := wire.Start(b.Context(), wire.Driver{BinDir: programs}, b.TempDir(), wire.Spec{Flush: "async", Write: "pwrite", Repl: "raft"})
+	cl, err := wire.Start(b.Context(), wire.Driver{BinDir: programs}, b.TempDir(), cluster.Spec{Flush: "async", Write: "pwrite", Repl: "raft"})
 	require.NoError(b, err)
 	defer func() { require.NoError(b, cl.Stop()) }()
 	leader, err := cl.Leader(b.Context())

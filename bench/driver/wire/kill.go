@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"rmq/bench"
+	"rmq/internal/lab/cluster"
 	"rmq/remoting/protocol"
 )
 
@@ -38,7 +39,7 @@ func (s *session) startAgain(ctx context.Context) error {
 		}
 	}
 
-	if err := s.cluster.eachSet(ctx, (*Cluster).AwaitInSync); err != nil {
+	if err := s.cluster.eachSet(ctx, (*cluster.Cluster).AwaitInSync); err != nil {
 		return err
 	}
 	if _, err := s.cluster.findLeaders(ctx); err != nil {
@@ -64,7 +65,7 @@ func (s *session) startAgain(ctx context.Context) error {
 		req.Add(key, value)
 	}
 	req.Body = []byte("after")
-	if err := Ask(ctx, s.client, s.cluster.brokers[0], req, nil); err != nil {
+	if err := cluster.Ask(ctx, s.client, s.cluster.brokers[0], req, nil); err != nil {
 		return fmt.Errorf("first message: %w", err)
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rmq/bench"
+	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/repeat"
 )
 
@@ -36,7 +37,7 @@ func (s *session) Indexed(ctx context.Context) error {
 	}
 
 	return repeat.Until(ctx, openTimeout, 5*time.Millisecond, func() error {
-		table, err := RuntimeInfo(ctx, s.client, leader.Addr)
+		table, err := cluster.RuntimeInfo(ctx, s.client, leader.Addr)
 		if err != nil {
 			return repeat.Final(err)
 		}

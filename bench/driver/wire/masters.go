@@ -12,15 +12,15 @@ import (
 )
 
 // sets returns each master that the driver has started, with its replicas. The first has the name server.
-func (cl *loaded) sets() []*Cluster {
+func (cl *loaded) sets() []*cluster.Cluster {
 	if cl.own == nil {
 		return nil
 	}
-	return append([]*Cluster{cl.own}, cl.more...)
+	return append([]*cluster.Cluster{cl.own}, cl.more...)
 }
 
 // eachSet calls f with the sets until it fails.
-func (cl *loaded) eachSet(ctx context.Context, f func(*Cluster, context.Context) error) error {
+func (cl *loaded) eachSet(ctx context.Context, f func(*cluster.Cluster, context.Context) error) error {
 	for _, set := range cl.sets() {
 		if err := f(set, ctx); err != nil {
 			return err
@@ -52,7 +52,7 @@ func (r *rotation) next() int {
 }
 
 // startSet starts one master with its replicas.
-func (d Driver) startSet(ctx context.Context, dir string, spec Spec) (*Cluster, error) {
+func (d Driver) startSet(ctx context.Context, dir string, spec cluster.Spec) (*cluster.Cluster, error) {
 	if d.GRPC != nil {
 		port, err := cluster.FreePorts(ctx, 1)
 		if err != nil {
@@ -64,7 +64,7 @@ func (d Driver) startSet(ctx context.Context, dir string, spec Spec) (*Cluster, 
 }
 
 // startMore starts the masters after the first.
-func (cl *loaded) startMore(ctx context.Context, d Driver, c bench.Config, spec Spec) error {
+func (cl *loaded) startMore(ctx context.Context, d Driver, c bench.Config, spec cluster.Spec) error {
 	spec.Beside = cl.own
 	for i := 1; i < c.Cell.Masters(); i++ {
 		spec.Name = cl.masterName(i)
@@ -79,7 +79,7 @@ func (cl *loaded) startMore(ctx context.Context, d Driver, c bench.Config, spec 
 }
 
 // findLeaders returns the leader of each set, once its queues have its whole log, and directs the requests to them.
-func (cl *loaded) findLeaders(ctx context.Context) (leaders []*Node, _ error) {
+func (cl *loaded) findLeaders(ctx context.Context) (leaders []*cluster.Node, _ error) {
 	var addrs []string
 	for _, set := range cl.sets() {
 		leader, err := set.Leader(ctx)

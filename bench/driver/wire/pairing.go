@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"rmq/bench"
+	"rmq/internal/lab/cluster"
 	"rmq/internal/witness"
 	"rmq/replication"
 )
@@ -28,7 +29,7 @@ func (s *session) externalPairing() *bench.Replicas {
 	defer cancel()
 	r := &bench.Replicas{}
 	for _, addr := range s.cluster.brokers {
-		table, err := RuntimeInfo(ctx, s.client, addr)
+		table, err := cluster.RuntimeInfo(ctx, s.client, addr)
 		if err != nil {
 			return nil
 		}

@@ -52,7 +52,7 @@ func (t *tail) popFrom(ctx context.Context, master, group, consumers int) error 
 	}
 	req := protocol.NewRequest(protocol.RequestUpdateAndCreateSubscriptionGroup)
 	req.Body = protocol.EncodeBody(protocol.NewSubscriptionGroupConfig(p.Group))
-	if err := Ask(ctx, s.client, addr, req, nil); err != nil {
+	if err := cluster.Ask(ctx, s.client, addr, req, nil); err != nil {
 		return fmt.Errorf("make consumer group %s: %w", p.Group, err)
 	}
 

@@ -10,12 +10,13 @@ import (
 	"sync"
 	"time"
 
+	"rmq/internal/lab/cluster"
 	"rmq/internal/run"
 )
 
 // ownNodes returns the brokers that the driver has started, by a name that is fit for a file.
-func (s *session) ownNodes() map[string]*Node {
-	nodes := map[string]*Node{}
+func (s *session) ownNodes() map[string]*cluster.Node {
+	nodes := map[string]*cluster.Node{}
 	for _, own := range s.cluster.sets() {
 		for _, n := range own.Nodes {
 			nodes[strings.TrimPrefix(own.Spec.Name+"-"+n.ID, "-")] = n

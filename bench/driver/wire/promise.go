@@ -18,19 +18,10 @@ type Promise struct {
 	Why   string // the deciding keys: "flushDiskType=ASYNC_FLUSH, brokerRole=ASYNC_MASTER, no slave"
 }
 
-// AskPromise looks up the masters of a cluster at its NameServers, separated by +, and reads their configuration.
-// Masters that keep messages in different ways are an error: one durability class cannot describe them.
-func AskPromise(ctx context.Context, target string) (p Promise, err error) {
-	return Driver{}.AskPromise(ctx, target)
-}
-
-// AskPromise is [AskPromise] by way of a client of d.
-func (d Driver) AskPromise(ctx context.Context, target string) (p Promise, err error) {
-	return d.AskClusterPromise(ctx, target, "")
-}
-
-// AskClusterPromise is [Driver.AskPromise] for one cluster of the name servers. cluster may be empty unless they have several.
-func (d Driver) AskClusterPromise(ctx context.Context, target, cluster string) (p Promise, err error) {
+// AskPromise looks up the masters of a cluster at the name servers in target, separated by +, and reads their configuration.
+// cluster may be empty unless they have several. Masters that keep messages in different ways are an error: one durability
+// class cannot describe them.
+func (d Driver) AskPromise(ctx context.Context, target, cluster string) (p Promise, err error) {
 	client, err := d.Client(ctx, remoting.ClientOptions{Name: "wire-promise"})
 	if err != nil {
 		return p, err

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/bench/driver/wire"
+	"rmq/internal/lab/cluster"
 	"rmq/remoting"
 	"rmq/replication"
 )
@@ -107,9 +108,9 @@ func BenchmarkIdleReplica(b *testing.B) {
 }
 
 // replicas starts brokers that are ended with the benchmark.
-func replicas(b *testing.B, repl string) *wire.Cluster {
+func replicas(b *testing.B, repl string) *cluster.Cluster {
 	b.Helper()
-	cl, err := wire.Start(b.Context(), wire.Driver{BinDir: programs}, b.TempDir(), wire.Spec{Flush: "async", Write: "pwrite", Repl: repl})
+	cl, err := wire.Start(b.Context(), wire.Driver{BinDir: programs}, b.TempDir(), cluster.Spec{Flush: "async", Write: "pwrite", Repl: repl})
 	require.NoError(b, err)
 	b.Cleanup(func() { require.NoError(b, cl.Stop()) })
 	return cl
@@ -125,7 +126,7 @@ func of(s replication.Status, addr string) replication.Peer {
 	return replication.Peer{Quiet: -1}
 }
 
-func written(b *testing.B, cl *wire.Cluster, n *wire.Node) int64 {
+func written(b *testing.B, cl *cluster.Cluster, n *cluster.Node) int64 {
 	b.Helper()
 	s, _, ok := cl.Status(b.Context(), n)
 	require.True(b, ok)

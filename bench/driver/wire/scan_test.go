@@ -10,13 +10,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
+	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/ledger"
 	"rmq/message"
 )
 
 // Proves that the scan writes to no file of a store, not even to recover it, and reports a corrupt record.
 func TestScanChangesNothing(t *testing.T) {
-	n := &Node{Store: t.TempDir()}
+	n := &cluster.Node{Store: t.TempDir()}
 	o := StoreOptions(n, 64<<10)
 	require.True(t, o.Retention.Disabled)
 	o.QueueFileBytes = 400

@@ -68,7 +68,7 @@ func (n *watchedNode) fetch(ctx context.Context, client *remoting.Client) *sendt
 	}
 	var report sendtime.Report
 	req := cluster.Request(protocol.RequestGetSendEvents, n.seen)
-	if err := Ask(ctx, client, n.addr, req, &report); err != nil {
+	if err := cluster.Ask(ctx, client, n.addr, req, &report); err != nil {
 		remote, ok := errors.AsType[*protocol.RemoteError](err)
 		n.rejects = ok && remote.Code != protocol.ResponseSystemBusy
 		return nil

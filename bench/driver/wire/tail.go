@@ -365,7 +365,7 @@ func (t *tail) atEnds(ctx context.Context) (err error) {
 	for i := 0; err == nil && i < len(t.followers); i++ {
 		f := t.followers[i]
 		var end int64
-		end, err = QueueEnd(ctx, t.s.client, t.s.broker(f.master), string(f.head.Topic), f.head.QueueID)
+		end, err = cluster.QueueEnd(ctx, t.s.client, t.s.broker(f.master), string(f.head.Topic), f.head.QueueID)
 		if err == nil {
 			err = t.await(ctx, func() (bool, string) {
 				at := f.at()

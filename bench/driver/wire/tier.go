@@ -30,7 +30,7 @@ type bucket struct {
 }
 
 // startBucket starts the bucket of a cell, and adds its keys to spec.
-func (d Driver) startBucket(ctx context.Context, c bench.Config, spec *Spec) (b bucket, err error) {
+func (d Driver) startBucket(ctx context.Context, c bench.Config, spec *cluster.Spec) (b bucket, err error) {
 	kind, delay, _ := results.ParseTier(c.Cell.Extra[results.FactorTier]) // the plan has checked it
 	dir := filepath.Join(c.Dir, "bucket")
 	switch kind {

@@ -65,7 +65,7 @@ func BenchmarkManyTopics(b *testing.B) {
 const manyTopicsPatience = 30 * time.Minute
 
 type manyTopics struct {
-	*wire.Cluster
+	*cluster.Cluster
 	b        *testing.B
 	ctx      context.Context
 	names    []string

@@ -48,10 +48,10 @@ func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
 	for _, set := range s.cluster.sets() {
 		s.killLarge(set)
 	}
-	if err := s.cluster.eachSet(ctx, (*Cluster).Restart); err != nil {
+	if err := s.cluster.eachSet(ctx, (*cluster.Cluster).Restart); err != nil {
 		return fmt.Errorf("start again: %w", err)
 	}
-	if err := s.cluster.eachSet(ctx, (*Cluster).CaughtUp); err != nil {
+	if err := s.cluster.eachSet(ctx, (*cluster.Cluster).CaughtUp); err != nil {
 		return err
 	}
 	leaders, err := s.cluster.findLeaders(ctx)
@@ -65,7 +65,7 @@ func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
 }
 
 // killLarge kills brokers with many queues. A clean shutdown would write a file for each, and take minutes with their deletion.
-func (s *session) killLarge(set *Cluster) {
+func (s *session) killLarge(set *cluster.Cluster) {
 	const manyQueues = 1024
 	if !s.cell.Scratch || len(s.cell.Topics)*s.cell.Cell.Queues <= manyQueues {
 		return
@@ -78,7 +78,7 @@ func (s *session) killLarge(set *Cluster) {
 }
 
 // verifyLogs stops a master and its replicas, and reads their logs.
-func (s *session) verifyLogs(ctx context.Context, a *bench.Auditor, own *Cluster, leader *Node) error {
+func (s *session) verifyLogs(ctx context.Context, a *bench.Auditor, own *cluster.Cluster, leader *cluster.Node) error {
 	// The logs are compared up to the confirmed position, which only a running leader can report.
 	status, _, _ := own.Status(ctx, leader)
 	s.killLarge(own)
@@ -225,7 +225,7 @@ func ReadQueue(
 }
 
 // StoreOptions returns the options that open the store of a broker that has stopped, to read it.
-func StoreOptions(n *Node, segmentBytes int64) engine.Options {
+func StoreOptions(n *cluster.Node, segmentBytes int64) engine.Options {
 	o := engine.Options{
 		Dir:             filepath.Dir(n.Segments()),
 		SegmentBytes:    segmentBytes,
@@ -235,13 +235,13 @@ func StoreOptions(n *Node, segmentBytes int64) engine.Options {
 	}
 	if n.Raft {
 		o.Format = raftlog.FormatRaft
-		o.Framing = raftlog.Framing{}
+		o.Framing = raftlog.Framing()
 	}
 	return o
 }
 
 // scan reads the log of a broker that has stopped. It opens no engine, whose recovery and retention would write to the store.
-func (s *session) scan(ctx context.Context, a *bench.Auditor, n *Node) error {
+func (s *session) scan(ctx context.Context, a *bench.Auditor, n *cluster.Node) error {
 	o := StoreOptions(n, 0)
 	store := storetool.Options{Dir: o.Dir, Framing: o.Framing}
 	var at int64

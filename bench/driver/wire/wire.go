@@ -295,11 +295,11 @@ func (s *session) removeTopics() error {
 	for _, topic := range s.cell.Topics {
 		for _, addr := range s.cluster.brokers {
 			req := cluster.Request(protocol.RequestDeleteTopicInBroker, protocol.TopicHeader{Topic: topic})
-			errs = append(errs, Ask(ctx, s.client, addr, req, nil))
+			errs = append(errs, cluster.Ask(ctx, s.client, addr, req, nil))
 		}
 		for ns := range strings.SplitSeq(s.target, "+") {
 			req := cluster.Request(protocol.RequestDeleteTopicInNameServer, protocol.DeleteTopicInNameServerHeader{Topic: topic})
-			errs = append(errs, Ask(ctx, s.client, strings.TrimSpace(ns), req, nil))
+			errs = append(errs, cluster.Ask(ctx, s.client, strings.TrimSpace(ns), req, nil))
 		}
 		if err := errors.Join(errs...); err != nil {
 			return fmt.Errorf("remove topics: %w", err)
@@ -370,7 +370,7 @@ func (s *session) Sync(ctx context.Context) error {
 
 	err := repeat.Until(ctx, openTimeout, 20*time.Millisecond, func() error {
 		for _, addr := range brokers {
-			table, err := RuntimeInfo(ctx, s.client, addr)
+			table, err := cluster.RuntimeInfo(ctx, s.client, addr)
 			if err != nil {
 				return repeat.Final(err)
 			}
@@ -389,7 +389,7 @@ func (s *session) Sync(ctx context.Context) error {
 // CaughtUp waits for the replicas. For an external cluster it polls GET_BROKER_HA_STATUS.
 func (s *session) CaughtUp(ctx context.Context) error {
 	if s.cluster.own != nil {
-		return s.cluster.eachSet(ctx, (*Cluster).CaughtUp)
+		return s.cluster.eachSet(ctx, (*cluster.Cluster).CaughtUp)
 	}
 	// Where members confirm a message, its acknowledgement already proves that enough of them have it.
 	mode := s.cell.Cell.Mode()
@@ -405,7 +405,7 @@ func (s *session) CaughtUp(ctx context.Context) error {
 		for _, addr := range s.cluster.brokers {
 			var info protocol.HARuntimeInfo
 			req := protocol.NewRequest(protocol.RequestGetBrokerHAStatus)
-			if err := Ask(ctx, s.client, addr, req, &info); err != nil {
+			if err := cluster.Ask(ctx, s.client, addr, req, &info); err != nil {
 				return repeat.Final(fmt.Errorf("how far the slaves are: %w", err))
 			}
 			if len(info.HAConnectionInfo) == 0 {

@@ -17,13 +17,15 @@ import (
 	"rmq/bench"
 	"rmq/bench/driver/grpc"
 	"rmq/bench/driver/wire"
+	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/ledger"
 	"rmq/internal/run"
 	"rmq/results"
 )
 
 // alone is a broker without replicas.
-var alone = wire.Spec{Flush: "async", Write: "pwrite", Repl: "none"}
+var alone = cluster.Spec{Flush: "async", Write: "pwrite", Repl: "none"}
 
 // programs is where the tests have built our programs.
 var programs string
@@ -242,7 +244,7 @@ func (d shaken) Open(ctx context.Context, c bench.Config) (bench.Session, error)
 	c.Consumer = func() func([]byte) {
 		take := consumer()
 		return func(body []byte) {
-			n, err := bench.ParsePayload(body, binary.BigEndian.Uint64(body[8:]))
+			n, err := ledger.ParsePayload(body, binary.BigEndian.Uint64(body[8:]))
 			if err != nil {
 				n = -1
 			}
@@ -325,7 +327,7 @@ func TestTarget(t *testing.T) {
 	cl, err := wire.Start(t.Context(), wire.Driver{BinDir: programs}, home, alone)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, cl.Stop()) }()
-	promise, err := wire.AskPromise(t.Context(), cl.NameServer)
+	promise, err := wire.Driver{}.AskPromise(t.Context(), cl.NameServer, "")
 	require.NoError(t, err)
 	require.Equal(t, wire.Promise{Flush: "async", Repl: "none", Why: "flushDiskType=ASYNC_FLUSH, brokerRole=ASYNC_MASTER without a slave"}, promise)
 	for range 2 {

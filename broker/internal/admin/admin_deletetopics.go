@@ -50,7 +50,6 @@ func (svc *Service) deleteTopics(topics ...string) error {
 		c := svc.meta.Topics.Get(topic)
 		if c != nil {
 			configs = append(configs, c)
-			svc.receive.Lites.ExpireAll(c)
 		}
 		if _, hasMessages := svc.Can.Remover.QueuesOf(topic); c != nil || hasMessages {
 			used = append(used, topic)

@@ -172,7 +172,8 @@ func TestClientExpiry(t *testing.T) {
 // Proves that each producer of a group is picked in turn, and none of an empty one.
 func TestProducers(t *testing.T) {
 	m, _ := testManagers(t, vfstest.NewHeap(), "")
-	require.Nil(t, m.Producers.Pick("p"))
+	anyone := func(*ClientChannel) bool { return true }
+	require.Nil(t, m.Producers.PickIf("p", anyone))
 	conns := map[string]*brokertest.Conn{}
 	for i := range uint16(3) {
 		conns[fmt.Sprint(i)] = brokertest.NewConn(i)
@@ -180,7 +181,7 @@ func TestProducers(t *testing.T) {
 	}
 	picked := map[string]int{}
 	for range 6 {
-		picked[m.Producers.Pick("p").ClientID]++
+		picked[m.Producers.PickIf("p", anyone).ClientID]++
 	}
 	require.Equal(t, map[string]int{"0": 2, "1": 2, "2": 2}, picked)
 	m.Producers.Unregister(conns["0"], "p")

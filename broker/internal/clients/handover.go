@@ -28,7 +28,7 @@ func (svc *Service) HandOverMembers() {
 	groups := slices.DeleteFunc(svc.Consumers.online().Groups, func(g onlineGroup) bool {
 		return len(g.Members) == 0 || g.ConsumeType == protocol.ConsumePop
 	})
-	if len(groups) == 0 || svc.OldNodes() {
+	if len(groups) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), membersWait)

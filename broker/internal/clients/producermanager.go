@@ -163,15 +163,8 @@ func (m *ProducerManager) Groups() []string {
 	return slices.Sorted(maps.Keys(m.groups))
 }
 
-// Pick returns the members of a group in turn, nil if none is online. It is for requests that any producer of the
-// group can answer, such as the check of a transaction.
-func (m *ProducerManager) Pick(group string) *ClientChannel {
-	return m.PickIf(group, func(*ClientChannel) bool {
-		return true
-	})
-}
-
-// PickIf is Pick among the members for which may returns true.
+// PickIf returns in turn the members of a group for which may returns true, nil if there is none. It is for requests that any
+// producer of the group can answer, such as the check of a transaction.
 func (m *ProducerManager) PickIf(group string, may func(ch *ClientChannel) bool) *ClientChannel {
 	all := slices.DeleteFunc(m.Members(group), func(ch *ClientChannel) bool {
 		return !may(ch)

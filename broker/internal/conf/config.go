@@ -25,10 +25,6 @@ type Config struct {
 	daemon.Config
 	auth.AccessConfig
 
-	// These shadow the fields of AccessConfig, which get the same values. Programs set them by these names.
-	Authentication bool `prop:"authenticationEnabled,important,live"`
-	Authorization  bool `prop:"authorizationEnabled,important,live"`
-
 	// Who and where.
 	RocketmqHome      string        `prop:"rocketmqHome,important"`
 	NamesrvAddr       []string      `prop:"namesrvAddr,important,live"`
@@ -473,8 +469,6 @@ func (c *Config) review(r *config.Review) {
 	c.reviewAbsent(r)
 	c.reviewRocksDB(r)
 
-	c.AccessConfig.Authentication = c.Authentication
-	c.AccessConfig.Authorization = c.Authorization
 	c.ReviewAuth(r)
 	if c.Authentication && c.NodeCredentials == "" && !c.HasMembers() {
 		r.Note("innerClientAuthenticationCredentials",

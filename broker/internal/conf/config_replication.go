@@ -56,9 +56,6 @@ func (c *Config) plugin() (replication.Mode, bool) {
 	return m, m.Opener() != nil
 }
 
-// Elects reports whether the nodes elect their leader.
-func (c *Config) Elects() bool { return c.Mode().Properties().Elects }
-
 // FailsOver reports whether another node may lead at any moment, without an operator.
 func (c *Config) FailsOver() bool { return c.Mode().Properties().FailsOver() }
 

@@ -56,9 +56,8 @@ type abilities struct {
 	Impaired  interface {
 		Impairment() (part, why string, cut bool)
 	}
-	// Mixed reports whether a leader has followers that keep tables as documents, or a follower such a leader. Apache's
-	// brokers count too.
-	Mixed interface{ OldNodes() bool }
+	// Mixed reports whether this node is a slave of Apache's broker.
+	Mixed interface{ FollowsApache() bool }
 	// Switcher hands the lead over, in a raft group and at a master.
 	Switcher interface {
 		Transfer(ctx context.Context, id string) error
@@ -118,9 +117,9 @@ func find[T any](ability *T, layers []any) (ok bool) {
 	return ok
 }
 
-// OldNodes reports whether this node now shares its log with a node that keeps tables as documents.
-func (n *Node) OldNodes() bool {
-	return n.Can.Mixed != nil && n.Can.Mixed.OldNodes()
+// FollowsApache reports whether the metadata of this node comes from Apache's broker, and so is not in the log.
+func (n *Node) FollowsApache() bool {
+	return n.Can.Mixed != nil && n.Can.Mixed.FollowsApache()
 }
 
 // Failover returns the state of automatic failover. It is zero unless this node is a master or a slave that has it on.

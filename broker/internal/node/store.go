@@ -32,7 +32,6 @@ type Store interface {
 	Watch(topic string, queueID int32)
 	Unwatch(topic string, queueID int32)
 
-	RemoveTopic(topic string) error
 	RemoveExpiredQueues() error
 	DeleteExpired()
 

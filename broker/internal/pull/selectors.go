@@ -56,7 +56,7 @@ func (op *PullOp) accepts(rec []byte) bool {
 		return false
 	}
 	op.props = op.rec.Properties
-	return op.screen.Admits(&op.PullParams, &op.rec) && (op.Selector == nil || op.Selector.Match(nil, op.property))
+	return op.screen.Admits(&op.PullParams, &op.rec) && (op.Selector == nil || op.Selector.Match(op.property))
 }
 
 // lookup returns a property of the record that accepts has parsed.
@@ -69,7 +69,7 @@ func (p *PullParams) Takes(a *engine.Arrival) bool {
 	if !p.Wants(a.TagsHash) {
 		return false
 	}
-	return p.Selector == nil || p.Selector.Match(nil, a.Properties.Get)
+	return p.Selector == nil || p.Selector.Match(a.Properties.Get)
 }
 
 // checkClientConfig answers 46: whether a subscription can be served.

@@ -4,9 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"math"
 	"path"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -255,15 +253,6 @@ func (s *liteTopics) AppendExpiry(topic string, body []byte) {
 		svc.Log.Warn("lite topics have expired and cannot be deleted now, trying again",
 			"topic", topic, "why", no.Remark)
 	}
-}
-
-// ExpireAll deletes all lite topics of a parent that is about to be deleted. It is for nodes of earlier releases,
-// which keep the parent's queues. One of them may lead when a topic of this name is created again.
-func (s *liteTopics) ExpireAll(c *protocol.TopicConfig) {
-	if c == nil || c.MessageType() != protocol.TypeLite {
-		return
-	}
-	s.AppendExpiry(c.TopicName, strconv.AppendInt(nil, math.MaxInt64, 10))
 }
 
 // arrive is called for new records, on the dispatcher of the store.

@@ -753,7 +753,7 @@ func (p *popCall) accepts(rec []byte) bool {
 	case p.s.svc.meta.Deletions.Covers(&m), !p.screen.Admits(&p.filter, &m):
 		return false
 	case p.filter.Selector != nil:
-		return p.filter.Selector.Match(nil, m.Properties.Get)
+		return p.filter.Selector.Match(m.Properties.Get)
 	case p.filter.Codes == nil:
 		return true
 	}

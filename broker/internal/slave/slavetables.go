@@ -136,7 +136,7 @@ func (svc *Service) followTables(ctx context.Context) error {
 		}
 		lack = 0
 
-		if !svc.OldNodes() { // the tables come through the log
+		if !svc.FollowsApache() { // the tables come through the log
 			clear(seen)
 			svc.tablesCome.Store(true)
 			continue

@@ -8,6 +8,6 @@
 //		how a start joins file and log; exports and their repair; all tables as of one position
 //	tablefile tableorigin configfile ownfiles
 //		the files below config, their checksums, and the files of this node alone
-//	metalog metachanges olddocuments
+//	metalog metachanges documents
 //		files as Apache has them; tables of earlier releases and of Apache's masters
 package tables

@@ -20,27 +20,10 @@ func (l *FileMetaLog) changesPath(name string) string {
 	return l.path(name) + ".changes"
 }
 
-// SaveBase is Save.
-//
-// Deprecated: there are no changes beside a document any more.
-func (l *FileMetaLog) SaveBase(name string, b []byte) error {
-	return l.Save(name, b)
-}
-
-// AddChanges reports false: a document has to be saved as a whole.
-//
-// Deprecated: there are no changes beside a document any more.
-func (*FileMetaLog) AddChanges(string, []byte) bool { return false }
-
-// HasChanges reports false: the file of a document has everything that was saved.
-//
-// Deprecated: there are no changes beside a document any more.
-func (*FileMetaLog) HasChanges(string) bool { return false }
-
 // dropChanges removes the changes of a document that was saved with all of them.
 func (l *FileMetaLog) dropChanges(name string) {
-	if l.changes.of[name] {
-		delete(l.changes.of, name)
+	if l.changes[name] {
+		delete(l.changes, name)
 		_ = l.fs.Remove(l.changesPath(name)) // it does not belong to the new document
 	}
 }
@@ -58,7 +41,7 @@ func (l *FileMetaLog) readChanges(name string, document []byte) []byte {
 	if err != nil {
 		return nil // usually there is no such file
 	}
-	l.changes.of[name] = true
+	l.changes[name] = true
 
 	head, text, _ := bytes.Cut(text, []byte{'\n'})
 	version := documentVersion(document)

@@ -30,14 +30,8 @@ type FileMetaLog struct {
 	dir string
 	log *slog.Logger
 
-	mu      sync.Mutex // one save at a time; held over its I/O
-	changes *changeFiles
-}
-
-// changeFiles has the names of the documents that have a file of changes. FileMetaLog refers to it by a pointer, so that
-// programs can still compare values of FileMetaLog.
-type changeFiles struct {
-	of map[string]bool
+	mu      sync.Mutex      // one save at a time; held over its I/O
+	changes map[string]bool // the documents that have a file of changes
 }
 
 // NewFileMetaLog keeps documents in dir, which is made by the first save. A nil logger is silent.
@@ -47,7 +41,7 @@ func NewFileMetaLog(fsys vfs.FS, dir string, log *slog.Logger) *FileMetaLog {
 		fs:      fsys,
 		dir:     dir,
 		log:     log,
-		changes: &changeFiles{map[string]bool{}},
+		changes: map[string]bool{},
 	}
 }
 

@@ -52,7 +52,7 @@ func (p *pair) roll(to cluster.Programs) {
 }
 
 // Proves that a synchronous pair under load turns failover on, uses it, turns it off, and is downgraded to the last release
-// without it and upgraded again. It does so twice, so that each node is downgraded as master.
+// and upgraded again. It does so twice, so that each node is downgraded as master.
 func TestOnOffDowngrade(t *testing.T) {
 	t.Parallel()
 	p := start(t, cluster.Spec{Flush: "sync", Repl: modes.Sync, SegmentBytes: 1 << 20})
@@ -66,7 +66,7 @@ func TestOnOffDowngrade(t *testing.T) {
 		p.awaitInSync()
 
 		p.setFailover(false)
-		p.roll(cluster.Programs{Dir: "../../../bin/released/889325c"})
+		p.roll(cluster.Programs{Dir: "../../../bin/released/0722e09"})
 		p.roll(programs)
 	}
 	require.NoError(t, p.violations().Err())

@@ -111,7 +111,7 @@ func verdict(row string) (string, error) {
 			props[name] = append([]byte{}, v...)
 		}
 	}
-	if s.Match(nil, func(name string) []byte { return props[name] }) {
+	if s.Match(func(name string) []byte { return props[name] }) {
 		return "T", nil
 	}
 	return "F", nil

@@ -110,17 +110,14 @@ func TestAmnesiaAtStart(t *testing.T) {
 	}
 }
 
-// Proves that a peer which sends no lineage, as older releases do, is recognised by the hashes of its entries.
-func TestCompareWithOlderRelease(t *testing.T) {
-	a, _ := startMember(t, "n0", "sound", 200, false)
-	for content, want := range map[string]kinship{"sound": related, "other": unrelated} {
-		_, addr := startMember(t, "n1", content, 9, false)
-		conn, _, err := a.Net.Dial(t.Context(), "n1", addr, transport.LaneControl)
-		require.NoError(t, err)
-		got, err := a.Screen.compareOld(conn, a.Screen.Lineage(true))
-		require.NoError(t, err)
-		require.Equal(t, want, got, content)
-	}
+// Proves that a peer which sends no lineage gets advice, whichever side dials.
+func TestOlderReleaseIsRejected(t *testing.T) {
+	now, nowAddr := startMember(t, "n0", "sound", 9, true)
+	old, oldAddr := startMember(t, "n1", "sound", 9, false)
+	_, _, err := now.Net.Dial(t.Context(), "n1", oldAddr, transport.LaneControl)
+	require.ErrorContains(t, err, "n1 runs a release before 1.0: upgrade all nodes to 1.0 first")
+	_, _, err = old.Net.Dial(t.Context(), "n0", nowAddr, transport.LaneControl)
+	require.ErrorContains(t, err, "n1 runs a release before 1.0: upgrade all nodes to 1.0 first")
 }
 
 // Proves that a member which has lost both the entry and the file of its origin takes it from a peer with the same log.

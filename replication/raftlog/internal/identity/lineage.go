@@ -1,9 +1,6 @@
 package identity
 
 import (
-	"net"
-
-	"rmq/replication/raftlog/internal/repair"
 	"rmq/replication/raftlog/internal/storage"
 	"rmq/replication/raftlog/internal/transport"
 )
@@ -86,36 +83,4 @@ func (s *Screen) Lineage(read bool) *transport.Lineage {
 	h.Searched = s.searched.Load()
 	h.Led = s.led()
 	return &h
-}
-
-// compareOld compares this log with that of an older release, which sends no lineage but serves hashes. c is a new
-// control connection.
-func (s *Screen) compareOld(c net.Conn, mine *transport.Lineage) (kinship, error) {
-	if mine.Mark.Sum == 0 {
-		return undecided, nil
-	}
-	var peer PeerInfo
-	if err := transport.AskAlone(c, transport.KindPeek, PeerInfo{}, &peer); err != nil {
-		return undecided, err
-	}
-
-	// The end of its committed entries is not known, so step back further and further.
-	for index, step := min(mine.Mark.Index, peer.LastIndex), uint64(1); index >= mine.First; step *= 8 {
-		if h := storage.RecentContent(s.log(), index); h != nil {
-			index = h.Index
-		}
-		var theirs repair.HashReply
-		if err := transport.AskAlone(c, transport.KindHash, repair.HashQuery{From: index, To: index}, &theirs); err != nil {
-			return undecided, err
-		}
-		if theirs.Known {
-			return checkEntry(s.log(), index, theirs.Sum), nil
-		}
-		oldest := max(mine.First, theirs.First)
-		if index <= oldest {
-			break
-		}
-		index -= min(step, index-oldest)
-	}
-	return undecided, nil
 }

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/internal/version"
 	"rmq/replication/raftlog/internal/serverid"
 	"rmq/replication/raftlog/internal/transport"
 )
@@ -105,39 +106,36 @@ func (s *Screen) judge(c net.Conn, mine, theirs *transport.Lineage, read bool) k
 
 // ScreenCaller completes the response to the hello h, and makes it a rejection for a stranger.
 func (s *Screen) ScreenCaller(c net.Conn, h *transport.Hello, reply *transport.HelloReply) {
-	if theirs := h.Lineage; theirs == nil {
-		_, reply.Stranger = s.strangers.current()[h.Name] // an older release is checked when this node calls it
-	} else {
-		reply.Lineage = s.Lineage(theirs.ID == "" || s.Origin().ID == "")
-		k := s.judge(c, reply.Lineage, theirs, true)
-		reply.Lineage.Matched = k == related
-		reply.Stranger = k == unrelated
-		if reply.Stranger {
-			s.strangers.add(h.Name, theirs.Led)
-		}
+	theirs := h.Lineage
+	if theirs == nil {
+		reply.Refused = version.TooOld(h.Name)
+		reply.Early = false
+		return
 	}
-	if reply.Stranger {
+
+	reply.Lineage = s.Lineage(theirs.ID == "" || s.Origin().ID == "")
+	k := s.judge(c, reply.Lineage, theirs, true)
+	reply.Lineage.Matched = k == related
+	if k == unrelated {
+		s.strangers.add(h.Name, theirs.Led)
+		reply.Stranger = true
 		reply.Refused = s.differentOrigins(h.Name)
 		reply.Early = false
 	}
 }
 
 // ScreenCallee returns an error if the response to this node's hello h comes from a stranger.
-func (s *Screen) ScreenCallee(c net.Conn, h *transport.Hello, reply *transport.HelloReply) (err error) {
+func (s *Screen) ScreenCallee(c net.Conn, h *transport.Hello, reply *transport.HelloReply) error {
 	name := serverid.Name(h.To)
 	mine, theirs := h.Lineage, reply.Lineage
-	k := undecided
-	switch {
-	case reply.Stranger:
-		k = unrelated
-	case theirs != nil:
+	k := unrelated
+	if !reply.Stranger {
+		if theirs == nil {
+			return &transport.RefusedError{Why: version.TooOld(name)}
+		}
 		k = s.judge(c, mine, theirs, h.Lane.MayRead())
 		if k == undecided && theirs.Matched {
 			k = related
-		}
-	case h.Lane == transport.LaneControl:
-		if k, err = s.compareOld(c, mine); err != nil {
-			return err
 		}
 	}
 
@@ -154,7 +152,7 @@ func (s *Screen) ScreenCallee(c net.Conn, h *transport.Hello, reply *transport.H
 	}
 
 	// Logs that share an entry share all before it, and so the entry of the origin.
-	if k == related && theirs != nil && s.Origin().ID == "" && min(mine.Mark.Index, theirs.Mark.Index) >= theirs.Index {
+	if k == related && s.Origin().ID == "" && min(mine.Mark.Index, theirs.Mark.Index) >= theirs.Index {
 		s.setOrigin(theirs.Origin)
 	}
 	return nil

@@ -1,15 +1,11 @@
 package repair
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"log/slog"
 	"net"
-	"os"
-	"path"
-	"strings"
 	"testing"
 	"time"
 
@@ -17,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
-	"rmq/engine/format"
 	"rmq/internal/vfs/vfstest"
 	"rmq/replication/raftlog/internal/raftlogtest"
 	"rmq/replication/raftlog/internal/storage"
@@ -45,19 +40,12 @@ func startMember(t *testing.T, name, content string, entries uint64) *member {
 	require.NoError(t, err)
 	log.Commit(entries)
 
-	handle := func(_ context.Context, _ transport.Hello, k transport.Kind, body []byte) (any, error) {
-		if k == transport.KindHash {
-			var q HashQuery
-			if err := json.Unmarshal(body, &q); err != nil {
-				return nil, err
-			}
-			return Hash(log, q)
-		}
-		var q FrameQuery
+	handle := func(_ context.Context, _ transport.Hello, _ transport.Kind, body []byte) (any, error) {
+		var q HashQuery
 		if err := json.Unmarshal(body, &q); err != nil {
 			return nil, err
 		}
-		return ReadFrame(log, q)
+		return Hash(log, q)
 	}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -73,14 +61,6 @@ func startMember(t *testing.T, name, content string, entries uint64) *member {
 	return m
 }
 
-// rot overwrites n bytes of the first segment.
-func (m *member) rot(t *testing.T, pos int64, n int) {
-	f, err := m.Store.FS.OpenFile(path.Join(m.Store.CommitLogDir, format.FileName(0)), os.O_RDWR, 0)
-	require.NoError(t, err)
-	_, err = f.WriteAt(bytes.Repeat([]byte{0xFF}, n), pos)
-	require.NoError(t, errors.Join(err, f.Close()))
-}
-
 // Proves that a replica supplies the bytes of its log, and none for a range after its end.
 func TestReplica(t *testing.T) {
 	a, b := startMember(t, "a", "x", 1), startMember(t, "b", "theirs", 1)
@@ -92,27 +72,6 @@ func TestReplica(t *testing.T) {
 	got, err = r.ReadAt(t.Context(), 5000, 100)
 	require.NoError(t, err)
 	require.Empty(t, got)
-}
-
-// Proves that a peer of an older release supplies corrupt frames, and is not taken for one that has lost a frame.
-func TestOldReplica(t *testing.T) {
-	const pos, bad = 4000, 9000
-	content := strings.Repeat("x", 3000)
-	a, b := startMember(t, "a", content, 10), startMember(t, "b", content, 10)
-	sound, err := engine.ReadSegments(a.Store, pos, 10_000)
-	require.NoError(t, err)
-
-	conn, _, err := a.Net.Dial(t.Context(), b.ID, string(b.Address), transport.LaneControl)
-	require.NoError(t, err)
-	r := &replica{set: &a.Replicas, c: transport.NewConn(conn), old: true}
-	a.rot(t, bad-100, 400)
-	got, err := r.read(t.Context(), pos, len(sound))
-	require.NoError(t, err)
-	require.Equal(t, sound, got)
-
-	b.rot(t, bad, 1)
-	_, err = r.read(t.Context(), pos, len(sound))
-	require.ErrorContains(t, err, "corrupt")
 }
 
 // Proves that equal logs pass an audit, and that a difference fails it and the next start.

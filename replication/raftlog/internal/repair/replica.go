@@ -4,11 +4,8 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"sync"
 
@@ -89,9 +86,7 @@ type replica struct {
 	name string // without the incarnation: any of them will do
 	addr string
 
-	c   *transport.Conn // nil: none yet. The network closes it
-	old bool            // the peer of c knows only requests for frames
-
+	c      *transport.Conn // nil: none yet. The network closes it
 	shared int64
 }
 
@@ -111,23 +106,17 @@ func (r *replica) ReadAt(ctx context.Context, pos int64, n int) ([]byte, error) 
 			return b, nil
 		}
 	}
-	c, reply, err := r.set.Net.Dial(ctx, raft.ServerID(r.name), r.addr, transport.LaneRepair)
+	c, _, err := r.set.Net.Dial(ctx, raft.ServerID(r.name), r.addr, transport.LaneRepair)
 	if err != nil {
 		return nil, err
 	}
 	r.c = transport.NewConn(c)
-	r.old = !reply.Bytes
 	return r.read(ctx, pos, n)
 }
 
 // read is ReadAt on the present connection, which it closes after an error.
-func (r *replica) read(ctx context.Context, pos int64, n int) (b []byte, err error) {
-	if r.old {
-		r.shared = math.MaxInt64 // frames are requested by index and term
-		b, err = r.readByFrames(ctx, pos, n)
-	} else {
-		b, err = r.readBytes(ctx, pos, n)
-	}
+func (r *replica) read(ctx context.Context, pos int64, n int) ([]byte, error) {
+	b, err := r.readBytes(ctx, pos, n)
 	if err != nil {
 		r.set.Net.Drop(r.c.Conn)
 		r.c = nil
@@ -136,7 +125,6 @@ func (r *replica) read(ctx context.Context, pos int64, n int) (b []byte, err err
 	return b, nil
 }
 
-// readBytes is read for a peer of this release.
 func (r *replica) readBytes(ctx context.Context, pos int64, n int) ([]byte, error) {
 	b, err := r.c.Ask(ctx, transport.KindBytes, transport.BytesQuery{Pos: pos, Bytes: n, MayOmit: true})
 	if err != nil {
@@ -147,100 +135,4 @@ func (r *replica) readBytes(ctx context.Context, pos int64, n int) ([]byte, erro
 	}
 	r.shared = min(int64(binary.BigEndian.Uint64(b)), r.set.shown())
 	return b[transport.CommittedBytes:], nil
-}
-
-// Releases up to 6f888b8 request and serve whole frames, by index and term.
-
-// framePartBytes is the most of a frame that one response has.
-const framePartBytes = 512 << 10
-
-// FrameQuery requests bytes of a frame.
-type FrameQuery struct {
-	Index uint64
-	Term  uint64
-	From  int // in the frame
-}
-
-// FramePart is the response to a [FrameQuery].
-type FramePart struct {
-	Bytes []byte // at most framePartBytes; fewer: these are the last
-}
-
-// ReadFrame answers a FrameQuery, if this node's copy of the frame is sound.
-func ReadFrame(log *storage.LogStore, q FrameQuery) (FramePart, error) {
-	e, err := storage.EntryOfTerm(log, q.Index, q.Term)
-	if err != nil {
-		return FramePart{}, err
-	}
-	r, err := storage.ReadOnce(log, q.Index, e)
-	if err != nil {
-		return FramePart{}, err
-	}
-	defer r.Release()
-	if q.From < 0 || q.From > len(r.Bytes) {
-		return FramePart{}, fmt.Errorf("%w: byte %d of a frame of %d", transport.ErrWire, q.From, len(r.Bytes))
-	}
-	end := min(q.From+framePartBytes, len(r.Bytes))
-	return FramePart{slices.Clone(r.Bytes[q.From:end])}, nil
-}
-
-var errOldPeer = errors.New("it runs an older release, which repairs only a store that is open: upgrade it")
-
-// readByFrames is ReadAt for a peer of an older release. The result has this node's own bytes, with the peer's version
-// of each frame that is corrupt here. A frame that the peer does not supply is an error, so nothing is given up as lost.
-func (r *replica) readByFrames(ctx context.Context, pos int64, n int) ([]byte, error) {
-	logs := r.set.Log()
-	if logs == nil || n == 0 { // its errors must not pass for bad pages
-		return nil, errOldPeer
-	}
-	b, err := engine.ReadSegments(logs.Engine().Options(), pos, n)
-	if err != nil && !storage.IsCorrupt(err) || b == nil {
-		return nil, err
-	}
-	before, err := storage.Below(logs, pos)
-	if err != nil {
-		return nil, err
-	}
-
-	for index := before + 1; ; index++ {
-		e, err := storage.EntryAt(logs, index)
-		if errors.Is(err, raft.ErrLogNotFound) || err == nil && e.Pos >= pos+int64(n) {
-			return b, nil
-		}
-		if err != nil {
-			return nil, err
-		}
-
-		var frame []byte
-		if own, err := storage.ReadOnce(logs, index, e); err == nil {
-			frame = slices.Clone(own.Bytes)
-			own.Release()
-		} else if frame, err = r.fetchFrame(ctx, index, e); err != nil {
-			return nil, err
-		}
-		copy(b[max(e.Pos-pos, 0):], frame[max(pos-e.Pos, 0):])
-	}
-}
-
-// fetchFrame requests the frame of e. The engine verifies it.
-func (r *replica) fetchFrame(ctx context.Context, index uint64, e storage.Entry) ([]byte, error) {
-	var frame []byte
-	for len(frame) < int(e.Len) {
-		b, err := r.c.Ask(ctx, transport.KindFrame, FrameQuery{index, e.Term, len(frame)})
-		if err != nil {
-			return nil, err
-		}
-		var part FramePart
-		if err := json.Unmarshal(b, &part); err != nil {
-			return nil, err
-		}
-		frame = append(frame, part.Bytes...)
-		if len(part.Bytes) < framePartBytes {
-			break
-		}
-	}
-	if len(frame) != int(e.Len) {
-		return nil, fmt.Errorf("its entry %d has %d bytes instead of %d", index, len(frame), e.Len)
-	}
-	return frame, nil
 }

@@ -40,8 +40,8 @@ import (
 //
 // The checksum is CRC-32C of the rest of the slot.
 type StableStore struct {
-	gates     *gate.Set    // set before other goroutines use the store
-	onFailure *func(error) // likewise; nil: none. A pointer keeps this released type comparable
+	gates     *gate.Set   // set before other goroutines use the store
+	onFailure func(error) // likewise; nil: none
 
 	steady sync.RWMutex // held for reading while the term must not change, see [WithinTerm]
 
@@ -231,7 +231,7 @@ func (s *StableStore) write(rec voteRecord) error {
 func (s *StableStore) fail(err error) error {
 	s.failed = fmt.Errorf("vote could not be saved, open the node again: %w", err)
 	if s.onFailure != nil {
-		(*s.onFailure)(s.failed)
+		s.onFailure(s.failed)
 	}
 	return s.failed
 }
@@ -394,7 +394,7 @@ func RecoverVotes(log *LogStore, onFailure func(error)) (*StableStore, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.onFailure = &onFailure
+	s.onFailure = onFailure
 	s.gates = log.o.Gates
 	return s, nil
 }

@@ -77,7 +77,7 @@ type Hello struct {
 	SegmentBytes int64  `json:"segmentBytes"`
 	Format       int    `json:"format"`
 
-	Lineage *Lineage `json:"lineage,omitempty"` // nil: a release up to 93a815b8
+	Lineage *Lineage `json:"lineage,omitempty"` // nil: a release before 1.0
 
 	Key *sharedkey.Message `json:"key,omitempty"` // the first; nil: this node has no keys
 }
@@ -88,13 +88,11 @@ type HelloReply struct {
 	Client  string `json:"client"`
 	Refused string `json:"refused,omitempty"`
 	Early   bool   `json:"early,omitempty"` // it will pass: the node that was called has no identity yet
-	// Tables is set by nodes that read the tables of the broker from the log. Releases up to 78ad959 need them as
-	// documents.
+	// Tables and Bytes are always set: a node of 1.0 would take their absence for an older release.
 	Tables bool `json:"tables,omitempty"`
-	// Bytes is set by nodes that serve KindBytes on the repair lane.
-	Bytes bool `json:"bytes,omitempty"`
+	Bytes  bool `json:"bytes,omitempty"`
 
-	Lineage  *Lineage `json:"lineage,omitempty"`  // nil: one of the two runs an older release
+	Lineage  *Lineage `json:"lineage,omitempty"`  // nil: likewise, or the hello is rejected
 	Stranger bool     `json:"stranger,omitempty"` // the reason of Refused is that the logs have different origins
 
 	Key *sharedkey.Message `json:"key,omitempty"` // nil: no key is asked for

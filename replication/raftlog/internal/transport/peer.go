@@ -34,7 +34,6 @@ type Peer struct {
 	plain   *Conn         // idle connection for appends outside a pipeline
 	client  string        // where clients reach it
 	met     bool          // it has been connected since it was lost last
-	old     bool          // it needs the tables of the broker as documents
 	trips   trips
 	vitals  Vitals // from its last response to a ping
 
@@ -163,7 +162,6 @@ func (p *Peer) connected(c net.Conn, reply HelloReply) {
 	p.client = reply.Client
 	p.met = true
 	p.trouble = ""
-	p.old = !reply.Tables
 	close(p.up)
 	p.mu.Unlock()
 
@@ -192,14 +190,6 @@ func (p *Peer) BreakData() {
 	for _, c := range conns {
 		p.net.Drop(c)
 	}
-}
-
-// NeedsDocuments reports whether the peer is connected and of a release that keeps the tables of the broker outside
-// its messages.
-func (p *Peer) NeedsDocuments() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.control != nil && p.old
 }
 
 // Online reports whether the control connection is there.

@@ -37,7 +37,7 @@ const (
 	KindJoin
 	KindHash
 	KindPing
-	KindFrame
+	_       // was a request for a frame
 	kindKey // a [sharedkey.Message], the second after a hello
 	KindBytes
 )

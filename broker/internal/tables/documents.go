@@ -2,24 +2,16 @@ package tables
 
 import (
 	"context"
-	"errors"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"rmq/broker/internal/reject"
-	"rmq/replication"
 )
 
-// Releases up to 78ad959 keep tables as documents beside the log: masters send them to their slaves, and groups store
-// them in entries of their own. This file serves such nodes while a cluster is upgraded or downgraded node by node. That
-// can be removed, with OldNodes of package replication, once upgrades from these releases are no longer supported.
-// [Log.Received] stays, and so does slavetables.go, for Apache's masters.
+// Tables arrive as documents from Apache's masters, and from the raft logs that releases up to 0.2 have written.
 
 // documents has the tables that other nodes have sent as documents, until they are applied.
 type documents struct {
-	metOld atomic.Bool // the last MeetOldNodes found nodes that keep tables as documents, and sent them the tables
-
 	mu     sync.Mutex
 	queued map[string][]byte // by name
 	order  []string          // their names, in the order of arrival
@@ -89,9 +81,6 @@ func (l *Log) IsBusy(name string) bool {
 
 // documentWanted reports whether a table that was written to the log has to be sent as a document too.
 func (l *Log) documentWanted(t *keptTable) bool {
-	if l.node.OldNodes() {
-		return true
-	}
 	// A group gives its members the newest documents at each start. A document from before the upgrade must be
 	// replaced, or they would take it for newer than the log.
 	there, marked := l.docs.inLog(t.name)
@@ -110,42 +99,7 @@ func (l *Log) sendDocument(ctx context.Context, t *keptTable, encode func() []by
 	return err
 }
 
-// MeetOldNodes sends all tables as documents when the first old node appears. It also does so before this node stops,
-// because the next leader may be an old one.
-func (l *Log) MeetOldNodes(stopping bool) {
-	old := l.node.Leads() && l.node.OldNodes()
-	wasOld := l.docs.metOld.Swap(old)
-	if wasOld == old && !stopping {
-		return
-	}
-
-	ctx, cancel := context.WithTimeout(context.Background(), l.node.Conf().SlaveTimeout)
-	defer cancel()
-	for _, t := range l.all {
-		// Without old nodes, a stop only refreshes the documents that the log already has.
-		there, _ := l.docs.inLog(t.name)
-		refresh := stopping && there
-		wanted := old || refresh
-		if t.spec.LogOnly || !wanted || t.unread.Load() != nil {
-			continue
-		}
-
-		encode := t.Kept
-		if t.saver != nil {
-			encode = t.saver.Encode
-		}
-		if encode() == nil {
-			continue
-		}
-		err := l.sendDocument(ctx, t, encode)
-		if err != nil && !errors.Is(err, replication.ErrNotLeader) {
-			l.node.Log.Warn("a metadata table cannot be sent to nodes of an earlier release; they get it with its next change",
-				"table", t.name, "err", err)
-		}
-	}
-}
-
-// TakeDocument takes over a table that a node of an earlier release, or a master of Apache, has sent. It keeps any
+// TakeDocument takes over a table from an old raft log, or from a master of Apache. It keeps any
 // other document for [Log.Received].
 func (l *Log) TakeDocument(name string, doc []byte) error {
 	t := l.Table(name)

@@ -80,9 +80,9 @@ bench-quick: build ## measure flush × replication in under 90 s, and write repo
 
 # What make test runs on other systems. The remaining tests use /proc, namespaces or GNU tools, or for Windows the paths,
 # errors and mappings of Unix.
-PACKAGES_windows = ./auth ./filter ./message ./engine/format ./engine/internal/logmap ./engine/storetool ./remoting/protocol \
-	./broker/lite ./broker/pop ./broker/tablelog ./broker/timer ./broker/transaction ./internal/scratch ./rmqtest
-PACKAGES_darwin  = $(PACKAGES_windows) ./engine ./engine/internal/... ./engine/mappedfile ./remoting ./broker ./client ./namesrv
+PACKAGES_windows = ./auth ./internal/wire/filter ./message ./internal/disk/format ./engine/internal/logmap ./engine/storetool ./remoting/protocol \
+	./broker/internal/lite ./broker/internal/pop ./broker/internal/tablelog ./broker/internal/timer ./broker/internal/transaction ./internal/front/scratch ./rmqtest
+PACKAGES_darwin  = $(PACKAGES_windows) ./engine ./engine/internal/... ./internal/wire/remoting ./broker ./client ./namesrv
 SYSTEM_PACKAGES := $(PACKAGES_$(shell $(GO) env GOHOSTOS 2>/dev/null))
 
 # Cached results would skip the random tests, and the cache's check of each file that a test opens costs a tenth of their time.
@@ -137,17 +137,17 @@ tidy: ## put go.mod in order
 generate: ## run the go:generate lines
 	$(GO) generate ./...
 
-proto: ## generate the code of proxy/v2 with protoc, which Debian has in protobuf-compiler
+proto: ## generate the code of internal/wire/v2 with protoc, which Debian has in protobuf-compiler
 	GOBIN=$(CURDIR)/$(BIN) $(GO) -C tools install google.golang.org/protobuf/cmd/protoc-gen-go google.golang.org/grpc/cmd/protoc-gen-go-grpc
-	PATH=$(CURDIR)/$(BIN):$$PATH protoc --go_out=. --go_opt=module=rmq --go-grpc_out=. --go-grpc_opt=module=rmq proxy/v2/service.proto
+	PATH=$(CURDIR)/$(BIN):$$PATH protoc --go_out=. --go_opt=module=rmq --go-grpc_out=. --go-grpc_opt=module=rmq internal/wire/v2/service.proto
 
 clean-tree = [ -z "$$(git status --porcelain)" ] || { echo "the working tree is not clean:"; git status --short; exit 1; }
 
 generated: fmt tidy generate # none of them may change a committed file
 	@$(clean-tree)
 
-api: history ## compare the exported Go API with that of each release in RELEASED; fails on a break
-	GOGC=400 $(GO) -C tools test -count=1 ./api -releases='$(RELEASED)'
+api: history ## compare the supported Go packages with those of the last release; fails on a break that tools/api/dropped.txt lacks
+	GOGC=400 $(GO) -C tools test -count=1 ./api -release=$(lastword $(RELEASED)) $(ARGS)
 
 compat-stores: go-version ## have each release in RELEASED that has none yet write the sample stores that test/compat opens
 	@set -e; tmp=$$(mktemp -d); trap 'rm -rf $$tmp' EXIT; for commit in $(RELEASED); do \

@@ -5,8 +5,8 @@ import (
 	"maps"
 	"slices"
 
-	"rmq/internal/attribute"
-	"rmq/internal/quota"
+	"rmq/internal/server/attribute"
+	"rmq/internal/server/quota"
 )
 
 // Attributes returns the attributes of a user, which are its quotas. The caller must not change them.

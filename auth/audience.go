@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/internal/config"
-	"rmq/internal/reach"
+	"rmq/internal/base/config"
+	"rmq/internal/server/reach"
 )
 
 // ReviewAudience checks anonymousClientsFrom. Its default is everyone if the user has written a key that offers the server to others.

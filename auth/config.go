@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"strings"
 
-	"rmq/internal/config"
-	"rmq/internal/sharedkey"
+	"rmq/internal/base/config"
+	"rmq/internal/server/sharedkey"
 	"rmq/remoting/protocol"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/internal/sharedkey"
+	"rmq/internal/server/sharedkey"
 	"rmq/remoting/protocol"
 )
 

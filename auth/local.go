@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/internal/config"
+	"rmq/internal/base/config"
 	"rmq/remoting/protocol"
 )
 

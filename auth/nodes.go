@@ -7,8 +7,8 @@ import (
 	"net/netip"
 	"strings"
 
-	"rmq/internal/config"
-	"rmq/internal/sharedkey"
+	"rmq/internal/base/config"
+	"rmq/internal/server/sharedkey"
 	"rmq/remoting/protocol"
 )
 

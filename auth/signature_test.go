@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/sharedkey"
+	"rmq/internal/server/sharedkey"
 	"rmq/remoting/protocol"
 )
 

@@ -12,8 +12,8 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/internal/attribute"
-	"rmq/internal/config"
+	"rmq/internal/base/config"
+	"rmq/internal/server/attribute"
 	"rmq/remoting/protocol"
 )
 

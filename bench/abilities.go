@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"rmq/internal/sendtime"
+	"rmq/internal/disk/sendtime"
 	"rmq/results"
 )
 

@@ -11,7 +11,7 @@ bench: ## the Go benchmarks, ready for benchstat; RMQ_BENCH_QUEUES=80000 for sto
 	$(GO) test -run '^$$' -bench '$(BENCH)' -count $(COUNT) -timeout 2h ./engine ./engine/internal/... ./message ./namesrv
 
 bench-process: ## the real processes: cold start, memory, pulling a backlog, a replica that catches up or idles
-	$(GO) test -run '^$$' -bench . -benchtime 3x -count $(COUNT) -timeout 2h ./bench/driver/wire
+	$(GO) test -run '^$$' -bench . -benchtime 3x -count $(COUNT) -timeout 2h ./internal/bench/driver/wire
 
 bench-compare: ## the benchmarks of REF=HEAD against the working tree, in interleaved rounds in random order, through benchstat
 	@set -e; tmp=$$(mktemp -d); trap 'git worktree remove --force $$tmp/ref; rm -rf $$tmp' EXIT; \

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/internal/sendtime"
+	"rmq/internal/disk/sendtime"
 	"rmq/results"
 )
 

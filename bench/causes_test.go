@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/sendtime"
+	"rmq/internal/disk/sendtime"
 	"rmq/results"
 )
 

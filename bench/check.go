@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/internal/factor"
+	"rmq/internal/measure/factor"
 	"rmq/results"
 )
 

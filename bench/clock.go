@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/internal/sendtime"
+	"rmq/internal/disk/sendtime"
 )
 
 // clock counts nanoseconds since a part began. It stops while other parts have their turns, so that window, recorder

@@ -11,8 +11,8 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
+	"rmq/internal/base/run"
 	"rmq/internal/lab/ledger"
-	"rmq/internal/run"
 	"rmq/results"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"rmq/internal/verdict"
+	"rmq/internal/measure/verdict"
 	"rmq/results"
 )
 

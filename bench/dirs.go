@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 	"rmq/results"
 )
 

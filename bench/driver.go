@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/internal/sendtime"
+	"rmq/internal/disk/sendtime"
 	"rmq/message"
 	"rmq/results"
 )

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"rmq/internal/sendtime"
+	"rmq/internal/disk/sendtime"
 	"rmq/results"
 )
 

@@ -13,10 +13,10 @@ import (
 	"syscall"
 	"time"
 
-	"rmq/internal/host"
-	"rmq/internal/nextack"
-	"rmq/internal/run"
-	"rmq/internal/vfs"
+	"rmq/internal/base/host"
+	"rmq/internal/base/run"
+	"rmq/internal/base/vfs"
+	"rmq/internal/measure/nextack"
 	"rmq/results"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/traffic"
+	"rmq/internal/measure/traffic"
 	"rmq/message"
 	"rmq/results"
 )

@@ -3,7 +3,7 @@ package bench
 import (
 	"slices"
 
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 	"rmq/results"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"rmq/internal/factor"
+	"rmq/internal/measure/factor"
 	"rmq/results"
 )
 

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
+	"rmq/internal/base/run"
 	"rmq/internal/lab/ledger"
 	"rmq/internal/lab/ring"
-	"rmq/internal/run"
 	"rmq/results"
 )
 

@@ -12,8 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/factor"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/measure/factor"
 	"rmq/message"
 	"rmq/results"
 )

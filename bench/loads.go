@@ -5,8 +5,8 @@ import (
 	"os"
 	"strconv"
 
-	"rmq/internal/factor"
 	"rmq/internal/lab/ledger"
+	"rmq/internal/measure/factor"
 	"rmq/results"
 )
 

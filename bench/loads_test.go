@@ -49,7 +49,9 @@ func (f *fanOut) Encode(op *Op, m *message.Message) (int, error) {
 }
 func (f *fanOut) Sender([]*Op) (Sender, error) { return f, nil }
 
-func (f *fanOut) Consume(context.Context) error {
+func (f *fanOut) Abilities() SessionAbilities { return SessionAbilities{Consume: f.consume} }
+
+func (f *fanOut) consume(context.Context) error {
 	ctx, stop := context.WithCancel(context.Background())
 	f.stop, f.waiting = stop, f.syncs
 	for group := range Groups(f.c.Cell) {

@@ -16,8 +16,8 @@ import (
 	"sync"
 	"time"
 
-	"rmq/internal/factor"
-	"rmq/internal/host"
+	"rmq/internal/base/host"
+	"rmq/internal/measure/factor"
 	"rmq/results"
 )
 

@@ -248,7 +248,9 @@ type keeper struct {
 	bytes int64
 }
 
-func (k keeper) Keeps(c results.Cell) (string, int64) { return c.ID(), k.bytes }
+func (k keeper) Abilities() DriverAbilities {
+	return DriverAbilities{Keeps: func(c results.Cell) (string, int64) { return c.ID(), k.bytes }}
+}
 
 // Shows that a data directory which is a store is left alone.
 func TestDataDirIsAStore(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 
 	"rmq/bench"
 	"rmq/bench/driver/embedded"
-	"rmq/bench/driver/wire"
+	"rmq/internal/bench/driver/wire"
 	"rmq/internal/lab/labtest"
 	"rmq/results"
 )

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"rmq/internal/factor"
 	"rmq/internal/lab/ledger"
+	"rmq/internal/measure/factor"
 	"rmq/message"
 	"rmq/results"
 )

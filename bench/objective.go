@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"rmq/internal/factor"
+	"rmq/internal/measure/factor"
 	"rmq/results"
 )
 

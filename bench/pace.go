@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"rmq/bench/internal/turns"
-	"rmq/internal/factor"
+	"rmq/internal/measure/factor"
 	"rmq/results"
 )
 

@@ -12,10 +12,10 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"rmq/bench/internal/turns"
-	"rmq/internal/diskstats"
+	"rmq/internal/base/run"
 	"rmq/internal/lab/ledger"
-	"rmq/internal/run"
-	"rmq/internal/shape"
+	"rmq/internal/measure/diskstats"
+	"rmq/internal/measure/shape"
 	"rmq/message"
 	"rmq/results"
 )

@@ -6,7 +6,7 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
-	"rmq/internal/sendtime"
+	"rmq/internal/disk/sendtime"
 	"rmq/results"
 )
 

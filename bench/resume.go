@@ -12,9 +12,9 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/internal/factor"
-	"rmq/internal/host"
+	"rmq/internal/base/host"
 	"rmq/internal/lab/builds"
+	"rmq/internal/measure/factor"
 	"rmq/results"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"rmq/internal/factor"
+	"rmq/internal/measure/factor"
 	"rmq/results"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 	"rmq/results"
 )
 

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"rmq/internal/factor"
 	"rmq/internal/lab/ledger"
-	"rmq/internal/shape"
+	"rmq/internal/measure/factor"
+	"rmq/internal/measure/shape"
 	"rmq/results"
 )
 

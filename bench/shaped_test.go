@@ -12,10 +12,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/factor"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/shape"
-	"rmq/internal/traffic"
+	"rmq/internal/measure/factor"
+	"rmq/internal/measure/shape"
+	"rmq/internal/measure/traffic"
 	"rmq/message"
 	"rmq/results"
 	"rmq/results/report"

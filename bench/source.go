@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"time"
 
-	"rmq/internal/factor"
 	"rmq/internal/lab/ledger"
-	"rmq/internal/shape"
+	"rmq/internal/measure/factor"
+	"rmq/internal/measure/shape"
 	"rmq/results"
 )
 

@@ -4,7 +4,7 @@ import (
 	"math"
 	"sync/atomic"
 
-	"rmq/internal/factor"
+	"rmq/internal/measure/factor"
 	"rmq/results"
 )
 

@@ -24,7 +24,7 @@ func (f following) Open(ctx context.Context, c Config) (Session, error) {
 	return f, nil
 }
 
-func (f following) Sender([]*Op) (Sender, error) { return f, f.Consume(context.Background()) }
+func (f following) Sender([]*Op) (Sender, error) { return f, f.consume(context.Background()) }
 
 // followed measures and judges a load with consumers. wait is the time that an acknowledgement takes.
 func followed(t *testing.T, f *fanOut, rate float64, retain string, wait func() time.Duration) *results.Result {

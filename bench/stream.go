@@ -5,9 +5,9 @@ import (
 	"context"
 	"time"
 
-	"rmq/bench/internal/stream"
-	"rmq/internal/host"
+	"rmq/internal/base/host"
 	"rmq/internal/lab/ledger"
+	"rmq/internal/measure/stream"
 	"rmq/message"
 )
 

@@ -9,9 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/bench/internal/stream"
 	"rmq/internal/lab/ledger"
-	"rmq/internal/nextack"
+	"rmq/internal/measure/nextack"
+	"rmq/internal/measure/stream"
 )
 
 // respondAt is a client whose function decides when and how each message gets its response.

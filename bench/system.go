@@ -13,9 +13,9 @@ import (
 
 	"github.com/prometheus/procfs"
 
-	"rmq/internal/diskstats"
-	"rmq/internal/host"
-	"rmq/internal/vfs"
+	"rmq/internal/base/host"
+	"rmq/internal/base/vfs"
+	"rmq/internal/measure/diskstats"
 )
 
 // hostCPU returns the times of all cores together from /proc/stat, in seconds; nil where they are missing.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"rmq/bench/internal/turns"
-	"rmq/internal/host"
-	"rmq/internal/sendtime"
+	"rmq/internal/base/host"
+	"rmq/internal/disk/sendtime"
 	"rmq/results"
 )
 

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"rmq/internal/factor"
 	"rmq/internal/lab/ledger"
 	"rmq/internal/lab/repeat"
+	"rmq/internal/measure/factor"
 	"rmq/results"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/results"
 )
 

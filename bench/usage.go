@@ -5,8 +5,8 @@ import (
 	"runtime"
 	"time"
 
-	"rmq/internal/diskstats"
-	"rmq/internal/host"
+	"rmq/internal/base/host"
+	"rmq/internal/measure/diskstats"
 	"rmq/results"
 )
 

@@ -132,4 +132,6 @@ func TestDriversBesideTheEngine(t *testing.T) {
 
 type sharedTape struct{ tape }
 
-func (*sharedTape) Shared(results.Cell) bool { return true }
+func (*sharedTape) Abilities() DriverAbilities {
+	return DriverAbilities{Shared: func(results.Cell) bool { return true }}
+}

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/results"
 )
 

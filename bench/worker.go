@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/internal/host"
+	"rmq/internal/base/host"
 	"rmq/internal/lab/ledger"
-	"rmq/internal/shape"
+	"rmq/internal/measure/shape"
 	"rmq/message"
 )
 

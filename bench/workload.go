@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"rmq/internal/factor"
 	"rmq/internal/lab/ledger"
-	"rmq/internal/shape"
+	"rmq/internal/measure/factor"
+	"rmq/internal/measure/shape"
 	"rmq/replication/modes"
 	"rmq/results"
 )

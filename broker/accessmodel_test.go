@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/names"
+	"rmq/internal/disk/objectstore/s3test"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/objectstore/s3test"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

@@ -14,7 +14,7 @@ import (
 
 	"rmq/broker/internal/brokertest"
 	"rmq/broker/internal/rpc"
-	"rmq/broker/tablelog"
+	"rmq/broker/internal/tablelog"
 	"rmq/engine"
 	"rmq/remoting/protocol"
 	"rmq/replication"

@@ -11,9 +11,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/fingerprint"
+	"rmq/internal/disk/objectstore/s3test"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/objectstore/s3test"
+	"rmq/internal/wire/fingerprint"
 	"rmq/remoting/protocol"
 )
 

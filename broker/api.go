@@ -6,7 +6,7 @@ import (
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/reconfig"
 	"rmq/broker/internal/rpc"
-	"rmq/internal/config"
+	"rmq/internal/base/config"
 )
 
 // What the programs need of the packages below internal, to configure a broker.

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"rmq/internal/host"
+	"rmq/internal/base/host"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/tiering"
-	"rmq/internal/objectstore"
-	"rmq/internal/objectstore/s3test"
+	"rmq/internal/disk/objectstore"
+	"rmq/internal/disk/objectstore/s3test"
 )
 
 // Proves that the keys for credentials and encryption reach the requests, and that contradictions are rejected.

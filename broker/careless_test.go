@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/clockstep"
-	"rmq/internal/steady/steadytest"
+	"rmq/internal/base/clockstep"
+	"rmq/internal/base/steady/steadytest"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/remoting/protocol"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/tablelog"
+	"rmq/broker/internal/tablelog"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

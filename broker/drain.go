@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"rmq/broker/internal/node"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/replication"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"rmq/broker/internal/metrics"
 	"rmq/broker/internal/rpc"
-	"rmq/internal/memory"
-	"rmq/internal/version"
+	"rmq/internal/base/memory"
+	"rmq/internal/base/version"
 )
 
 // ServeConn serves a connection made within the process, as if a client had connected to listenPort. It closes conn

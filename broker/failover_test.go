@@ -10,10 +10,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/certs/certtest"
-	"rmq/internal/health"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/witness"
+	"rmq/internal/server/certs/certtest"
+	"rmq/internal/server/health"
+	"rmq/internal/server/witness"
 	"rmq/namesrv"
 	"rmq/remoting/protocol"
 	"rmq/replication"

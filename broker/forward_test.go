@@ -13,8 +13,8 @@ import (
 	"rmq/broker/internal/produce"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

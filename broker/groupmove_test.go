@@ -10,10 +10,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/pop"
 	"rmq/broker/internal/pull"
-	"rmq/broker/pop"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

@@ -11,9 +11,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/certs/certtest"
-	"rmq/internal/health"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
+	"rmq/internal/server/certs/certtest"
+	"rmq/internal/server/health"
 	"rmq/remoting/protocol"
 )
 

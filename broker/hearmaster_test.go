@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/remoting/protocol"
 )
 

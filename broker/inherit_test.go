@@ -8,7 +8,7 @@ import (
 	"rmq/broker/internal/delay"
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/receive"
-	"rmq/broker/timer"
+	"rmq/broker/internal/timer"
 	"rmq/internal/lab/labtest"
 )
 

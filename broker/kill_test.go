@@ -16,7 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"rmq/internal/lab/labtest"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

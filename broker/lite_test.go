@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/clients"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

@@ -16,8 +16,8 @@ import (
 
 	"rmq/broker/internal/tables"
 	"rmq/engine"
+	"rmq/internal/replica/ha"
 	"rmq/remoting/protocol"
-	"rmq/replication/ha"
 )
 
 // startWithBacklog returns a broker that has n messages of 100 KiB in topic T, none of them in its tail cache.

@@ -13,9 +13,9 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/health"
-	"rmq/internal/memory"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/memory"
+	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/server/health"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

@@ -12,9 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/client"
-	"rmq/internal/health"
+	"rmq/internal/front/overview"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/overview"
+	"rmq/internal/server/health"
 	"rmq/remoting/protocol"
 )
 

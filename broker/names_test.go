@@ -11,10 +11,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/storetool"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/disk/objectstore/s3test"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/objectstore/s3test"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

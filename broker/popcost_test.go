@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/brokertest"
-	"rmq/broker/pop"
+	"rmq/broker/internal/pop"
 	"rmq/remoting/protocol"
 )
 

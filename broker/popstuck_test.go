@@ -14,9 +14,9 @@ import (
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
 	"rmq/broker/internal/tables"
-	"rmq/internal/steady/steadytest"
+	"rmq/internal/base/steady/steadytest"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 

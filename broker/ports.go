@@ -6,8 +6,8 @@ import (
 	"strconv"
 
 	"rmq/broker/internal/rpc"
-	"rmq/internal/run"
-	"rmq/remoting"
+	"rmq/internal/base/run"
+	"rmq/internal/wire/remoting"
 )
 
 // portsFree tries both ports, so that a store is not opened in vain.

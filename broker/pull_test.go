@@ -14,8 +14,8 @@ import (
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/pull"
 	"rmq/engine"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/quota"
+	"rmq/internal/server/quota"
 	"rmq/remoting/protocol"
 )
 

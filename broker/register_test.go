@@ -19,7 +19,7 @@ import (
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/register"
 	"rmq/internal/lab/labtest"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

@@ -16,11 +16,11 @@ import (
 	"rmq/broker/internal/brokertest"
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/rpc"
-	"rmq/internal/config"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/config"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/names"
-	"rmq/internal/retire"
+	"rmq/internal/wire/retire"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

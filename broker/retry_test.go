@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/produce"
-	"rmq/internal/clockstep"
+	"rmq/internal/base/clockstep"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

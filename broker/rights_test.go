@@ -10,8 +10,8 @@ import (
 
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/node"
-	"rmq/broker/transaction"
-	"rmq/internal/withheld"
+	"rmq/broker/internal/transaction"
+	"rmq/internal/wire/withheld"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

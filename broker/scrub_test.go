@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/health"
+	"rmq/internal/server/health"
 	"rmq/remoting/protocol"
 )
 

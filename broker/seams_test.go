@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

@@ -13,11 +13,11 @@ import (
 
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/reject"
-	"rmq/internal/health"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/server/health"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 

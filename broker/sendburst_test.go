@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/run"
-	"rmq/remoting"
+	"rmq/internal/base/run"
+	"rmq/internal/wire/remoting"
 )
 
 // Proves that a burst on one connection, to a topic that its first message creates, is stored without a refusal.

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/reconfig"
-	"rmq/internal/config"
+	"rmq/internal/base/config"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

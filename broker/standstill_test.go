@@ -8,11 +8,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/reject"
-	"rmq/internal/health"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
-	"rmq/remoting"
+	"rmq/internal/server/health"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

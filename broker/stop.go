@@ -8,7 +8,7 @@ import (
 
 	"rmq/broker/internal/feature"
 	"rmq/broker/internal/reject"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

@@ -15,7 +15,7 @@ import (
 	"rmq/auth"
 	"rmq/broker/internal/rpc"
 	"rmq/internal/lab/labtest"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

@@ -11,8 +11,8 @@ import (
 
 	"rmq/broker/internal/brokertest"
 	"rmq/broker/internal/clients"
+	"rmq/broker/internal/pop"
 	"rmq/broker/internal/rpc"
-	"rmq/broker/pop"
 	"rmq/internal/lab/labtest"
 	"rmq/message"
 	"rmq/remoting/protocol"

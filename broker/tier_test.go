@@ -17,11 +17,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/storetool"
-	"rmq/internal/health"
+	"rmq/internal/base/run"
+	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/disk/objectstore/s3test"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/objectstore/s3test"
-	"rmq/internal/run"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/server/health"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

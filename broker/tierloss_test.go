@@ -8,10 +8,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/disk/objectstore/s3test"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/objectstore/s3test"
+	"rmq/internal/replica/ha"
 	"rmq/remoting/protocol"
-	"rmq/replication/ha"
 )
 
 // Proves that an object and a bucket that are given up at the master are given up at its slave too.

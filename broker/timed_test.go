@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/delay"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

@@ -14,9 +14,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/certs"
-	"rmq/internal/certs/certtest"
-	"rmq/remoting"
+	"rmq/internal/server/certs"
+	"rmq/internal/server/certs/certtest"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

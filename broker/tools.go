@@ -9,7 +9,7 @@ import (
 	"rmq/broker/internal/restore"
 	"rmq/broker/internal/rpc"
 	"rmq/engine/storetool"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 	"rmq/remoting/protocol"
 )
 

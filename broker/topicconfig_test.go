@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/rpc"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 

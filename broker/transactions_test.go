@@ -12,7 +12,7 @@ import (
 
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/produce"
-	"rmq/broker/transaction"
+	"rmq/broker/internal/transaction"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

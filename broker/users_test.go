@@ -16,8 +16,8 @@ import (
 	"rmq/broker/internal/slave"
 	"rmq/client"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 

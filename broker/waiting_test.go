@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/evidence"
+	"rmq/internal/disk/evidence"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"rmq/internal/retire"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
+	"rmq/internal/wire/retire"
 	"rmq/remoting/protocol"
 )
 

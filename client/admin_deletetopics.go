@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/remoting/protocol"
 )
 

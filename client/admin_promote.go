@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"rmq/internal/host"
-	"rmq/internal/witness"
+	"rmq/internal/base/host"
+	"rmq/internal/server/witness"
 	"rmq/remoting/protocol"
 )
 

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"rmq/internal/config"
+	"rmq/internal/base/config"
 )
 
 // MessageModel selects whether the members of a group share the queues or each get everything.

@@ -6,7 +6,7 @@ import (
 	"runtime"
 	"sync"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 )
 
 // crews tracks the goroutines on which a client runs the application's code: callbacks, handlers and transaction checks. That

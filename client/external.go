@@ -3,7 +3,7 @@ package client
 import (
 	"time"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 )
 
 // reachable returns the address at which this client reaches a node that a broker has named, or "" if it has none.

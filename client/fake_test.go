@@ -14,10 +14,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/base/run"
 	"rmq/internal/lab/cluster"
-	"rmq/internal/run"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 

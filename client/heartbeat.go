@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/remoting/protocol"
 )
 

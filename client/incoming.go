@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 )
 
 const (

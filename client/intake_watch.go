@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 )
 
 // maxCongestion bounds the wait for a response that is queued behind others.

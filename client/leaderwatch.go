@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/internal/host"
-	"rmq/internal/run"
+	"rmq/internal/base/host"
+	"rmq/internal/base/run"
 	"rmq/remoting/protocol"
 )
 

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/internal/run"
-	"rmq/remoting"
+	"rmq/internal/base/run"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/remoting/protocol"
 )
 

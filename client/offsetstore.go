@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"rmq/internal/bakfile"
-	"rmq/internal/vfs"
-	"rmq/remoting"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/bakfile"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

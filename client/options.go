@@ -2,6 +2,7 @@ package client
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -14,8 +15,7 @@ import (
 	"time"
 
 	"rmq/auth"
-	"rmq/internal/config"
-	"rmq/remoting"
+	"rmq/internal/base/config"
 	"rmq/remoting/protocol"
 )
 
@@ -42,7 +42,9 @@ type Options struct {
 	// Credentials sign every request, for brokers and name servers with access control. Default: none.
 	Credentials auth.Credentials
 	// Dialer opens the connections, such as through a proxy or a simulated network. Default: TCP.
-	Dialer remoting.Dialer
+	Dialer interface {
+		DialContext(ctx context.Context, network, addr string) (net.Conn, error)
+	}
 
 	// Timeout bounds a request whose context has no deadline, and each request to a name server.
 	// Default 3 s.

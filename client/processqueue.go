@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 )
 
 // processQueue caches the messages of one queue that are pulled but not yet consumed

@@ -12,10 +12,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/internal/quota"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
+	"rmq/internal/server/quota"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

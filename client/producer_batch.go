@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/internal/buffers"
+	"rmq/internal/base/buffers"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 )
 
 // maxBatchBytes bounds the body of a request with several messages. With its header it fits into buffers of 512 KiB.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 )
 
 // ender is a request that has ended.

@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/internal/quota"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
+	"rmq/internal/server/quota"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

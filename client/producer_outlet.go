@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/internal/quota"
+	"rmq/internal/server/quota"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"rmq/internal/quota"
+	"rmq/internal/server/quota"
 	"rmq/remoting/protocol"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 )
 
 // maxSendBytes is the memory of unfinished sends from which SendAsync waits. Callbacks and stalled brokers may double it.

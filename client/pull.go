@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"rmq/internal/withheld"
+	"rmq/internal/wire/withheld"
 	"rmq/remoting/protocol"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/remoting/protocol"
 )
 

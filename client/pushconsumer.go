@@ -14,7 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/remoting/protocol"
 )
 

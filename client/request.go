@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"time"
 
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 

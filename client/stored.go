@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

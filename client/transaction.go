@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 

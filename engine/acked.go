@@ -11,7 +11,7 @@ import (
 
 	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/layout"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // ackedFile is <root>/rmq/acked: the ackable position, a few milliseconds old. It is never synced and holds only until

@@ -8,11 +8,11 @@ import (
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
+	"rmq/engine/internal/mappedfile"
 	"rmq/engine/internal/queue"
 	"rmq/engine/internal/repair"
-	"rmq/engine/mappedfile"
-	"rmq/internal/vfs"
-	"rmq/internal/watermark"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/watermark"
 )
 
 // Append is one record, or one message batch, on its way into the log.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"rmq/engine/format"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

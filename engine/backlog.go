@@ -7,8 +7,8 @@ import (
 	"math"
 	"strconv"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/queue"
+	"rmq/internal/disk/format"
 )
 
 // Backlog is the end of a queue that a reader has not finished. See Options.Backlogs.

@@ -14,9 +14,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/engine/mappedfile"
-	"rmq/internal/run"
-	"rmq/internal/vfs"
+	"rmq/engine/internal/mappedfile"
+	"rmq/internal/base/run"
+	"rmq/internal/base/vfs"
 )
 
 // RetentionOptions set when old segments are deleted. Names in the tags are the Java property names. Percentages are clamped

@@ -13,9 +13,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/engine/mappedfile"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
+	"rmq/engine/internal/mappedfile"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
 )
 
 // usedBy is the usage of a disk of which percent are taken.

@@ -10,11 +10,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
-	"rmq/internal/crashtest"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/base/virtualtime"
+	"rmq/internal/lab/crashtest"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
-	"rmq/internal/virtualtime"
 	"rmq/message"
 )
 

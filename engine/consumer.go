@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 
 	"rmq/engine/internal/queue"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 	"rmq/message"
 )
 

@@ -10,9 +10,9 @@ import (
 	"pgregory.net/rapid"
 
 	"rmq/engine/internal/enginetest"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
 	"rmq/message"
 )
 

@@ -8,7 +8,7 @@ import (
 	"path"
 	"sync"
 
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // consumersName is the file in the root with the offset of each [Consumer]. It is not in rmq/, because it cannot be rebuilt.

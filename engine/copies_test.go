@@ -8,8 +8,8 @@ import (
 
 	"pgregory.net/rapid"
 
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/vfs/vfstest"
 )
 
 // copiesModel is a log with three copies, one of which takes appends, and what was acknowledged.

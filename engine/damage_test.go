@@ -9,9 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/engine/format"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

@@ -5,13 +5,13 @@ import (
 	"context"
 	"errors"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/keyindex"
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/queue"
-	"rmq/internal/topicdirs"
+	"rmq/internal/disk/format"
+	"rmq/internal/disk/topicdirs"
 	"rmq/message"
 )
 

@@ -13,13 +13,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
-	"rmq/engine/format"
 	"rmq/engine/internal/enginetest"
 	"rmq/engine/internal/repair"
 	"rmq/engine/storetool"
-	"rmq/internal/crashtest"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/disk/format"
+	"rmq/internal/lab/crashtest"
 )
 
 // TestNextProcessAfterFailedSync proves that the process which follows a failed sync of the log writes again what

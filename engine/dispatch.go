@@ -13,7 +13,7 @@ import (
 	"rmq/engine/internal/keyindex"
 	"rmq/engine/internal/queue"
 	"rmq/engine/internal/repair"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/message"
 )
 

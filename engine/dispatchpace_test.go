@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/internal/commitlog"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs/vfstest"
 )
 
 // Proves that a busy log without readers is dispatched once a pause, and that no kind of reader waits for a pause.

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // sharedDisk has room for 200 segments of 100 bytes. Its free space is a function of the seconds since the start, and of the

@@ -9,8 +9,8 @@ import (
 
 	"rmq/engine/internal/enginetest"
 	"rmq/engine/internal/layout"
+	"rmq/internal/base/vfs"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/vfs"
 )
 
 // countingFS counts the bytes that are read from real files.

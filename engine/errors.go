@@ -6,7 +6,7 @@ import (
 
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/logmap"
-	"rmq/engine/mappedfile"
+	"rmq/engine/internal/mappedfile"
 )
 
 // Errors that a caller may branch on.

@@ -8,7 +8,7 @@ import (
 
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // Reboot makes the state of a store look as if an earlier start of the machine had written it: what

@@ -8,10 +8,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/enginetest"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/disk/format"
 )
 
 // seedLog is the log of a small store, 8 KiB a segment.

@@ -17,15 +17,15 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/enginetest"
 	"rmq/engine/internal/repair"
-	"rmq/internal/evidence"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/base/virtualtime"
+	"rmq/internal/disk/evidence"
+	"rmq/internal/disk/format"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
-	"rmq/internal/virtualtime"
 	"rmq/message"
 )
 

@@ -11,9 +11,9 @@ import (
 	"rmq/engine/internal/enginetest"
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/repair"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
 )
 
 // A power cut keeps any of the sectors that were not synced, so sound records may follow a hole. In both flush modes

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 	"rmq/message"
 )
 

@@ -9,13 +9,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/keyindex"
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/queue"
-	"rmq/internal/run"
-	"rmq/internal/vfs"
+	"rmq/internal/base/run"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/format"
 )
 
 // keeper records the progress of the store. It writes the state file every second or 64 MiB of

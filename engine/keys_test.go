@@ -10,11 +10,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/enginetest"
 	"rmq/engine/internal/keyindex"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

@@ -11,10 +11,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/enginetest"
 	"rmq/engine/internal/layout"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/disk/format"
 )
 
 // requireKeys finds the first n messages of the fixture by their keys.

@@ -14,10 +14,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/internal/disk"
-	"rmq/internal/evidence"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/disk/evidence"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
 	"rmq/message"
 )
 

@@ -17,11 +17,11 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
-	"rmq/engine/format"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/base/virtualtime"
+	"rmq/internal/disk/format"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
-	"rmq/internal/virtualtime"
 	"rmq/message"
 )
 

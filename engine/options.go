@@ -13,9 +13,9 @@ import (
 
 	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/layout"
-	"rmq/internal/host"
-	"rmq/internal/sendtime"
-	"rmq/internal/vfs"
+	"rmq/internal/base/host"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/sendtime"
 	"rmq/message"
 )
 

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/internal/repair"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
 )
 
 // Proves that retention goes on past a segment whose name is gone.

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"path"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/format"
 )
 
 // checkFiles verifies manifest, abort mark, checkpoint and state, and writes again those that are corrupt, missing or

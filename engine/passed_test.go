@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs/vfstest"
 )
 
 // TestClockAhead proves that a wall clock which is days ahead for a while costs no message, and that messages expire by it once it has stayed there.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs/vfstest"
 )
 
 // Proves that a slave follows an Apache master which has deleted a topic and begins its queue again at offset 0: while

@@ -9,10 +9,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/base/run"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/run"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
 )
 
 // follow feeds s the log of master up to end, in pieces, and shows readers what it has.

@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/internal/enginetest"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
 )
 
 // expiring are options with which every full segment has expired.

@@ -4,10 +4,10 @@ import (
 	"errors"
 	"fmt"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/queue"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/format"
 )
 
 // ReadQuery selects the records of a queue to read.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/enginetest"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/disk/format"
 )
 
 // TestQueueOffsetDamage proves that a recovery keeps the whole log whatever queue offset one record claims, and that all other

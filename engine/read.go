@@ -8,15 +8,15 @@ import (
 	"math"
 	"slices"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/logmap"
+	"rmq/engine/internal/mappedfile"
 	"rmq/engine/internal/queue"
 	"rmq/engine/internal/repair"
-	"rmq/engine/mappedfile"
-	"rmq/internal/buffers"
+	"rmq/internal/base/buffers"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

@@ -3,10 +3,10 @@ package engine
 import (
 	"context"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/logmap"
+	"rmq/engine/internal/mappedfile"
 	"rmq/engine/internal/queue"
-	"rmq/engine/mappedfile"
+	"rmq/internal/disk/format"
 )
 
 // Use calls f, which may touch the records of a read with ReadQuery.Borrow. Repairs and truncations wait for f, so it

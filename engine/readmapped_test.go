@@ -18,9 +18,9 @@ import (
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/enginetest"
 	"rmq/engine/internal/queue"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
 )
 
 // TestReadAfterTruncation reads messages through files, replaces the newest half of them, and reads again: every message

@@ -1,6 +1,6 @@
 package engine
 
-import "rmq/engine/format"
+import "rmq/internal/disk/format"
 
 // minRunBytes is the length from which records that follow each other are worth a read of their own.
 const minRunBytes = 16 << 10

@@ -15,15 +15,15 @@ import (
 	"strings"
 	"time"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/keyindex"
 	"rmq/engine/internal/layout"
+	"rmq/engine/internal/mappedfile"
 	"rmq/engine/internal/queue"
 	"rmq/engine/internal/repair"
-	"rmq/engine/mappedfile"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

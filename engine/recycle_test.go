@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/internal/commitlog"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // Proves that pages are released only while writes are slow and the log grows fast, never those that are unflushed or kept,

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs/vfstest"
 )
 
 // withLosses returns the stopped store of sm after a single node has given up these records. With rebuilt it has lost

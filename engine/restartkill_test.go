@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/internal/layout"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/vfs/vfstest"
 )
 
 // Proves that a kill while the log moves to another position is not taken for a loss of everything before it.

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/internal/enginetest"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
 )
 
 // TestRetract proves that a tail that readers have seen can be taken back under a running store: it is

@@ -15,10 +15,10 @@ import (
 
 	"rmq/engine/internal/enginetest"
 	"rmq/engine/internal/layout"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/base/watermark"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
-	"rmq/internal/watermark"
 	"rmq/message"
 )
 

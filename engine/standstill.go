@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/commitlog"
-	"rmq/internal/run"
-	"rmq/internal/vfs"
+	"rmq/internal/base/run"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/format"
 )
 
 // A disk can hang: on a network volume that has lost its server, or a frozen file system, calls neither return nor

@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
 )
 
 // TestStandstill proves that a store whose disk answers no call any more refuses producers and names the file, whether it was in use or idle, and

@@ -16,11 +16,11 @@ import (
 	"rmq/engine/internal/keyindex"
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/logmap"
+	"rmq/engine/internal/mappedfile"
 	"rmq/engine/internal/queue"
 	"rmq/engine/internal/repair"
-	"rmq/engine/mappedfile"
-	"rmq/internal/evidence"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
+	"rmq/internal/disk/evidence"
 )
 
 // Store is one open store directory. All methods are safe for concurrent use.

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 	"rmq/message"
 )
 

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/internal/enginetest"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs/vfstest"
 )
 
 // Proves that topics whose names such a file system confuses or rejects keep their own messages: through restarts, without

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"rmq/engine/internal/queue"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // End returns the point after all records that have a position.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"rmq/engine/mappedfile"
+	"rmq/engine/internal/mappedfile"
 )
 
 // Trim deletes the oldest segments whose messages every [Consumer] of their queue has committed. A queue without a consumer

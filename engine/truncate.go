@@ -8,7 +8,7 @@ import (
 
 	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/layout"
-	"rmq/internal/evidence"
+	"rmq/internal/disk/evidence"
 )
 
 // TruncateTo removes the log from pos on while readers go on. It never removes what is visible. A copy of the bytes

@@ -7,10 +7,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/enginetest"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/disk/format"
 )
 
 // readOn reads a queue as a consumer does that passes over what cannot be read, and returns the offsets that it got and the

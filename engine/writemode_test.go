@@ -8,9 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/internal/enginetest"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
 )
 
 // Proves that full segments keep neither a writable mapping nor a second descriptor.

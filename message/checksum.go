@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"math"
 
-	"rmq/internal/ieee"
+	"rmq/internal/base/ieee"
 )
 
 // emptySlot is the checksum property before [StampRecord] fills in its digits.

@@ -5,7 +5,7 @@ import (
 	"hash/crc32"
 	"math"
 
-	"rmq/internal/ieee"
+	"rmq/internal/base/ieee"
 )
 
 // A record has two checksums that cover its body. The one over the whole record is computed under the store's append

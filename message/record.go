@@ -9,8 +9,8 @@ import (
 	"net/netip"
 	"slices"
 
-	"rmq/internal/binenc"
-	"rmq/internal/ieee"
+	"rmq/internal/base/binenc"
+	"rmq/internal/base/ieee"
 )
 
 // Magic numbers and sizes of a record.

@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"rmq/auth"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

@@ -9,9 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/auth"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/vfs/vfstest"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"rmq/auth"
-	"rmq/internal/reach"
-	"rmq/remoting"
+	"rmq/internal/server/reach"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/auth"
-	"rmq/internal/reach"
+	"rmq/internal/server/reach"
 	"rmq/remoting/protocol"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"rmq/auth"
-	"rmq/internal/config"
-	"rmq/internal/daemon"
+	"rmq/internal/base/config"
+	"rmq/internal/server/daemon"
 )
 
 // Config has the settings of a namesrv.properties. The tags give the Java property names. A Config that

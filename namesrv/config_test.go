@@ -10,7 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/config"
+	"rmq/internal/base/config"
 )
 
 func load(text string) (*Settings, []config.Notice, error) {

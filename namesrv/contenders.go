@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"rmq/internal/health"
+	"rmq/internal/server/health"
 )
 
 // contend lists a broker that does not register because another one has its name, until its connection closes or it registers.

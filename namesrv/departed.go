@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"rmq/internal/health"
+	"rmq/internal/server/health"
 )
 
 // A broker that dies leaves the routes, and without replicas no other node would miss it. So the name server lists it

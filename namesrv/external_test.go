@@ -12,7 +12,7 @@ import (
 
 	"rmq/auth"
 	"rmq/internal/lab/labtest"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"rmq/internal/health"
-	"rmq/internal/run"
-	"rmq/remoting"
+	"rmq/internal/base/run"
+	"rmq/internal/server/health"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

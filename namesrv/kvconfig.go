@@ -8,8 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"rmq/internal/bakfile"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/bakfile"
 	"rmq/remoting/protocol"
 )
 

@@ -5,8 +5,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"rmq/internal/certs"
-	"rmq/internal/health"
+	"rmq/internal/server/certs"
+	"rmq/internal/server/health"
 	"rmq/remoting/protocol"
 )
 

@@ -15,14 +15,14 @@ import (
 	"time"
 
 	"rmq/auth"
-	"rmq/internal/certs"
-	"rmq/internal/health"
-	"rmq/internal/host"
-	"rmq/internal/reach"
-	"rmq/internal/run"
-	"rmq/internal/vfs"
-	"rmq/internal/witness"
-	"rmq/remoting"
+	"rmq/internal/base/host"
+	"rmq/internal/base/run"
+	"rmq/internal/base/vfs"
+	"rmq/internal/server/certs"
+	"rmq/internal/server/health"
+	"rmq/internal/server/reach"
+	"rmq/internal/server/witness"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

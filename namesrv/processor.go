@@ -11,13 +11,13 @@ import (
 	"time"
 
 	"rmq/auth"
-	"rmq/internal/bakfile"
-	"rmq/internal/config"
-	"rmq/internal/health"
-	"rmq/internal/retire"
-	"rmq/internal/vfs"
-	"rmq/internal/witness"
-	"rmq/remoting"
+	"rmq/internal/base/config"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/bakfile"
+	"rmq/internal/server/health"
+	"rmq/internal/server/witness"
+	"rmq/internal/wire/remoting"
+	"rmq/internal/wire/retire"
 	"rmq/remoting/protocol"
 )
 

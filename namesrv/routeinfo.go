@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"rmq/internal/health"
-	"rmq/internal/reach"
+	"rmq/internal/server/health"
+	"rmq/internal/server/reach"
 	"rmq/remoting/protocol"
 )
 

@@ -6,8 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/certs"
-	"rmq/remoting"
+	"rmq/internal/server/certs"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

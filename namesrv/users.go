@@ -7,9 +7,9 @@ import (
 	"sync"
 
 	"rmq/auth"
-	"rmq/internal/bakfile"
-	"rmq/internal/vfs"
-	"rmq/remoting"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/bakfile"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

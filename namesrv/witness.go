@@ -7,9 +7,9 @@ import (
 	"strings"
 	"sync"
 
-	"rmq/internal/host"
-	"rmq/internal/witness"
-	"rmq/remoting"
+	"rmq/internal/base/host"
+	"rmq/internal/server/witness"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"rmq/internal/retire"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
+	"rmq/internal/wire/retire"
 	"rmq/remoting/protocol"
 )
 

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/resultstest"
 	"rmq/results"
-	"rmq/results/resultstest"
 )
 
 // Proves that a run comes out of its archive with all its figures, whole or with as much detail as fits; that the same run gives the same

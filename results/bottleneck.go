@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"rmq/internal/factor"
+	"rmq/internal/measure/factor"
 )
 
 // OfLoad reports whether the bottleneck lies in the way the load was made. The target was then not saturated, and its

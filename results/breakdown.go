@@ -1,6 +1,6 @@
 package results
 
-import "rmq/internal/sendtime"
+import "rmq/internal/disk/sendtime"
 
 // Breakdown shows where the messages of the measured phase spent their time.
 type Breakdown struct {

@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"rmq/internal/verdict"
+	"rmq/internal/measure/verdict"
 )
 
 // byBlock holds the logarithm of a metric for each block that has it.

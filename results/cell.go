@@ -10,9 +10,9 @@ import (
 	"strconv"
 	"strings"
 
-	"rmq/internal/config"
-	"rmq/internal/factor"
-	"rmq/internal/shape"
+	"rmq/internal/base/config"
+	"rmq/internal/measure/factor"
+	"rmq/internal/measure/shape"
 	"rmq/replication/modes"
 )
 

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"rmq/internal/factor"
+	"rmq/internal/measure/factor"
 	"rmq/replication/modes"
 )
 

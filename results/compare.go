@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/internal/verdict"
+	"rmq/internal/measure/verdict"
 )
 
 // CompareOptions selects what to compare. The zero value compares throughput, p50 and p99 within 5 %, and throughput

@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/resultstest"
 	"rmq/results"
-	"rmq/results/resultstest"
 )
 
 func speed(f func(block int) float64) func(results.Cell, int) float64 {

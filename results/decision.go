@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/internal/factor"
-	"rmq/internal/verdict"
+	"rmq/internal/measure/factor"
+	"rmq/internal/measure/verdict"
 )
 
 // VerdictsFile is the list of a run's decisions, in its directory.

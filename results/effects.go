@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/internal/factor"
+	"rmq/internal/measure/factor"
 )
 
 // Effect is the change of a number by one step of one factor, all other factors equal.

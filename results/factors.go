@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"rmq/internal/factor"
+	"rmq/internal/measure/factor"
 )
 
 // varyingFactors names the factors in which any cell differs from the first.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/resultstest"
 	"rmq/results"
-	"rmq/results/resultstest"
 )
 
 // Proves that connections with a producer each are one factor, and two where producers share them.

@@ -8,8 +8,8 @@ import (
 	"sort"
 	"time"
 
-	"rmq/internal/factor"
-	"rmq/internal/nextack"
+	"rmq/internal/measure/factor"
+	"rmq/internal/measure/nextack"
 	"rmq/replication/modes"
 )
 

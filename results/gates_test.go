@@ -6,8 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/resultstest"
 	"rmq/results"
-	"rmq/results/resultstest"
 )
 
 // goodRep is a repetition that passes every gate.

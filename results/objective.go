@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"rmq/internal/factor"
+	"rmq/internal/measure/factor"
 )
 
 // FactorObjective is a latency that the open part must keep, in Cell.Extra: "p99:10ms".

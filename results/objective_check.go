@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"math"
 
-	"rmq/internal/factor"
-	"rmq/internal/verdict"
+	"rmq/internal/measure/factor"
+	"rmq/internal/measure/verdict"
 )
 
 // ObjectivesFile is the list of a run's checks of objectives, in its directory.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/internal/factor"
+	"rmq/internal/measure/factor"
 )
 
 // FactorBroker is the program that runs as rmq's broker, in Cell.Extra of a run that compares several.

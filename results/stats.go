@@ -9,7 +9,7 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
-	"rmq/internal/verdict"
+	"rmq/internal/measure/verdict"
 )
 
 // Median returns the middle value, or the mean of the two in the middle; NaN for no values.

@@ -16,7 +16,7 @@ import (
 	"sync"
 	"syscall"
 
-	"rmq/internal/host"
+	"rmq/internal/base/host"
 	"rmq/replication/modes"
 )
 

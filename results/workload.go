@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/internal/factor"
-	"rmq/internal/shape"
+	"rmq/internal/measure/factor"
+	"rmq/internal/measure/shape"
 )
 
 // WorkloadVersion counts the changes of the load generator that change figures: other bodies, another schedule, another

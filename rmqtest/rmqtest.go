@@ -19,11 +19,11 @@ import (
 	"time"
 
 	"rmq/broker"
-	"rmq/internal/companion"
-	"rmq/internal/config"
-	"rmq/internal/scratch"
+	"rmq/internal/base/config"
+	"rmq/internal/front/companion"
+	"rmq/internal/front/proxy"
+	"rmq/internal/front/scratch"
 	"rmq/namesrv"
-	"rmq/proxy"
 )
 
 // Server has the addresses of a running broker, each as host:port.

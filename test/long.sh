@@ -14,7 +14,7 @@ run() {
 }
 
 # These measure for a fraction of a second. Beside other tests, a run may get no response in that time.
-alone='^\./(bench|cmd/rmqbench|test/hosts|test/plugin)[/ ]'
+alone='^\./(bench|internal/bench|cmd/rmqbench|test/hosts|test/plugin)[/ ]'
 run "$(echo "$found" | grep -E "$alone")" "$@" -p 1
 run "$(echo "$found" | grep -vE "$alone")" "$@"
 exit $code

@@ -37,7 +37,7 @@ suite-anywhere: programs #: go test ./... as a plain user, from an archive, on a
 	test/anywhere.sh $(or $(ROUNDS),1) $(or $(ARGS),./...)
 
 # These tests are bound by CPU, so no more packages run at once than there are cores, which is the default.
-RACE_PACKAGES = ./engine ./engine/internal/... ./engine/mappedfile ./remoting ./namesrv ./broker/... ./proxy ./client ./replication/...
+RACE_PACKAGES = ./engine ./engine/internal/... ./internal/wire/remoting ./namesrv ./broker/... ./internal/front/proxy ./client ./replication/... ./internal/replica/...
 
 race-build: go-version
 	CGO_ENABLED=1 $(GO) list $(COMPILE) -race -test -export $(RACE_PACKAGES) >/dev/null
@@ -48,21 +48,21 @@ suite-race: go-version #: the tests of what has goroutines, under the race detec
 		$(if $(SHORT),,./internal/... ./message ./engine/... ./test/e2e ./cmd/mqnamesrv ./bench ./bench/driver/...) $(ARGS)
 
 suite-plain: go-version #: engine and broker on Linux, with the files and sockets of macOS and Windows
-	$(GO) test $(GOFLAGS_TEST) -tags plain ./internal/vfs/... ./internal/certs ./engine ./engine/internal/... ./engine/mappedfile \
-		./engine/storetool ./remoting ./broker ./bench/internal/sockets $(ARGS)
+	$(GO) test $(GOFLAGS_TEST) -tags plain ./internal/base/vfs/... ./internal/server/certs ./engine ./engine/internal/... \
+		./engine/storetool ./internal/wire/remoting ./broker ./internal/measure/sockets $(ARGS)
 
 suite-models: go-version #: longer runs of the models of engine, timers and transactions
 	RMQ_TESTS=full RAPID_CHECKS=$(or $(ROUNDS),2000) $(GO) test -count=1 -timeout 0 -run 'Model|Metamorphic' \
-		./engine ./engine/internal/... ./broker/timer ./broker/transaction $(ARGS)
+		./engine ./engine/internal/... ./broker/internal/timer ./broker/internal/transaction $(ARGS)
 
 suite-crash: go-version #: the engine under SIGKILL, a power cut at every I/O call, and a failure of every call
-	$(call suite-test,100) -run 'PowerCut|EveryCallFails|Kill' ./engine ./engine/internal/... ./internal/crashtest $(ARGS)
+	$(call suite-test,100) -run 'PowerCut|EveryCallFails|Kill' ./engine ./engine/internal/... ./internal/lab/crashtest $(ARGS)
 
 suite-fuzz: go-version #: every fuzz target, from where its last run ended; CELLS is a regular expression
 	GO='$(GO)' test/fuzz.sh $(or $(ROUNDS),$(if $(SHORT),300,100000)) '$(value CELLS)' $(if $(SHORT),,"$$($(GO) env GOCACHE)/fuzz/rmq")
 
-suite-mutate: go-version #: list the statements of CELLS=./filter whose removal no test notices
-	$(GO) run ./test/mutate -n $(or $(ROUNDS),100) $(or $(CELLS),./filter)
+suite-mutate: go-version #: list the statements of CELLS=./internal/wire/filter whose removal no test notices
+	$(GO) run ./test/mutate -n $(or $(ROUNDS),100) $(or $(CELLS),./internal/wire/filter)
 
 # In memory, under a virtual clock.
 
@@ -85,7 +85,8 @@ OLD_CLIENT = 93a815b8
 suite-client-sim-old: history #: that simulation must fail each guarantee with an old client
 	@set -e; tmp=$$(mktemp -d); trap 'rm -rf $$tmp' EXIT; \
 	git archive $(OLD_CLIENT) client | tar -x -C $$tmp; \
-	sed -i 's|^\t"rmq/auth"|&; "rmq/remoting"|; s|^type Options struct {|& Dialer remoting.Dialer|' $$tmp/client/options.go; \
+	sed -i -E 's,"rmq/internal/(buffers|config|host|run|vfs),"rmq/internal/base/\1,; s,"rmq/internal/bakfile,"rmq/internal/disk/bakfile,; s,"rmq/remoting","rmq/internal/wire/remoting",' $$tmp/client/*.go; \
+	sed -i 's|^\t"rmq/auth"|&; "rmq/internal/wire/remoting"|; s|^type Options struct {|& Dialer remoting.Dialer|' $$tmp/client/options.go; \
 	sed -i 's|remoting.ClientOptions{|& Dialer: o.Dialer,|' $$tmp/client/client.go; \
 	for file in $$({ ls client/*.go; cd $$tmp; ls client/*.go; } | sort -u); do \
 		printf '"%s":"%s"\n' $$file "$$(ls $$tmp/$$file 2>/dev/null)"; \

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"rmq/auth"
-	"rmq/internal/attribute"
-	"rmq/internal/overview"
+	"rmq/internal/front/overview"
+	"rmq/internal/server/attribute"
 	"rmq/remoting/protocol"
 )
 

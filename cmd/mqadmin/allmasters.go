@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/internal/userdiff"
+	"rmq/internal/front/userdiff"
 	"rmq/remoting/protocol"
 )
 

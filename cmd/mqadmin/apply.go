@@ -15,11 +15,11 @@ import (
 
 	"rmq/broker"
 	"rmq/cmd/internal/yamldocs"
-	"rmq/internal/attribute"
-	"rmq/internal/config"
-	"rmq/internal/overview"
-	"rmq/internal/quota"
-	"rmq/internal/run"
+	"rmq/internal/base/config"
+	"rmq/internal/base/run"
+	"rmq/internal/front/overview"
+	"rmq/internal/server/attribute"
+	"rmq/internal/server/quota"
 	"rmq/remoting/protocol"
 )
 

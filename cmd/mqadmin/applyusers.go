@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/internal/attribute"
-	"rmq/internal/config"
-	"rmq/internal/overview"
+	"rmq/internal/base/config"
+	"rmq/internal/front/overview"
+	"rmq/internal/server/attribute"
 	"rmq/remoting/protocol"
 )
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"rmq/client"
-	"rmq/internal/overview"
+	"rmq/internal/front/overview"
 	"rmq/remoting/protocol"
 )
 

@@ -24,9 +24,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/client"
+	"rmq/internal/front/overview"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/sim"
-	"rmq/internal/overview"
 	"rmq/remoting/protocol"
 )
 

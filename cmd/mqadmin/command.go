@@ -18,7 +18,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"rmq/client"
-	"rmq/internal/config"
+	"rmq/internal/base/config"
 	"rmq/message"
 )
 

@@ -9,7 +9,7 @@ import (
 	"slices"
 
 	"rmq/client"
-	"rmq/internal/overview"
+	"rmq/internal/front/overview"
 	"rmq/remoting/protocol"
 )
 

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"rmq/client"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"rmq/client"
-	"rmq/internal/overview"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
+	"rmq/internal/front/overview"
 	"rmq/replication"
 )
 

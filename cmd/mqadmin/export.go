@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"rmq/internal/overview"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
+	"rmq/internal/front/overview"
 	"rmq/remoting/protocol"
 )
 

@@ -9,9 +9,9 @@ import (
 	"strings"
 
 	"rmq/client"
-	"rmq/internal/attribute/unused"
-	"rmq/internal/overview"
-	"rmq/internal/quota"
+	"rmq/internal/front/overview"
+	"rmq/internal/server/quota"
+	"rmq/internal/wire/unused"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

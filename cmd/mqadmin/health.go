@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/internal/health"
-	"rmq/internal/overview"
+	"rmq/internal/front/overview"
+	"rmq/internal/server/health"
 	"rmq/remoting/protocol"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/health"
+	"rmq/internal/server/health"
 )
 
 // Proves that --forget reaches the master of a slave too, with an id in place of an address that may be external.

@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"rmq/auth"
-	"rmq/internal/config"
+	"rmq/internal/base/config"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

@@ -23,8 +23,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
-	"rmq/internal/daemon"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/server/daemon"
 	"rmq/message"
 )
 

@@ -13,7 +13,7 @@ import (
 	"unicode/utf8"
 
 	"rmq/client"
-	"rmq/internal/overview"
+	"rmq/internal/front/overview"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"rmq/internal/overview"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
+	"rmq/internal/front/overview"
 )
 
 func monitorCommands() []command {

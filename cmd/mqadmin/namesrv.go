@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"rmq/internal/overview"
+	"rmq/internal/front/overview"
 )
 
 func namesrvCommands() []command {

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"rmq/client"
-	"rmq/internal/overview"
-	"rmq/internal/retire"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
+	"rmq/internal/front/overview"
+	"rmq/internal/wire/retire"
 	"rmq/remoting/protocol"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"rmq/auth"
 	"rmq/cmd/internal/yamldocs"
-	"rmq/internal/config"
+	"rmq/internal/base/config"
 	"rmq/remoting/protocol"
 )
 

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"rmq/internal/overview"
-	"rmq/internal/quota"
+	"rmq/internal/front/overview"
+	"rmq/internal/server/quota"
 )
 
 func quotaCommands() []command {

@@ -9,7 +9,7 @@ import (
 
 	"rmq/client"
 	"rmq/cmd/internal/credentials"
-	"rmq/internal/daemon"
+	"rmq/internal/server/daemon"
 )
 
 // reach holds the flags for connecting to a cluster: credentials and TLS.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"rmq/client"
-	"rmq/internal/withheld"
+	"rmq/internal/wire/withheld"
 )
 
 func readCommands() []command {

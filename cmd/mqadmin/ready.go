@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rmq/internal/daemon"
+	"rmq/internal/server/daemon"
 )
 
 // newReadyCmd queries the daemons of this host, as a container's health check does.

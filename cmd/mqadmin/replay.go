@@ -14,10 +14,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rmq/broker/lite"
-	"rmq/broker/transaction"
 	"rmq/client"
 	"rmq/engine/storetool"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 
@@ -135,14 +134,14 @@ func (r *replay) each(ctx context.Context, f func(topic string, m *message.Recor
 }
 
 // brokerTopics have only records of the broker, like all topics that begin with rmq_sys_ in either case.
-var brokerTopics = []string{"", transaction.GivenUpTopic, "OFFSET_MOVED_EVENT", "SELF_TEST_TOPIC", "CHECKPOINT_TOPIC"}
+var brokerTopics = []string{"", format.GivenUpTopic, "OFFSET_MOVED_EVENT", "SELF_TEST_TOPIC", "CHECKPOINT_TOPIC"}
 
 // fromClient reports whether a record for topic is a message, and not one that the broker has written for itself.
 func (r *replay) fromClient(topic string, m *message.Record) bool {
 	system := strings.HasPrefix(strings.ToLower(topic), "rmq_sys_") || slices.Contains(brokerTopics, topic)
 	// A whole store has the original of each retry. In a part that was cut out, the retry may be the only copy.
 	retry := r.all && strings.HasPrefix(topic, message.RetryPrefix)
-	return !system && !retry && m.QueueID != lite.ExpiryQueue && m.SysFlag.ConsumesOffset()
+	return !system && !retry && m.QueueID != format.ExpiryQueue && m.SysFlag.ConsumesOffset()
 }
 
 // count fills r.plan with the messages to replay, and prints a line for each topic.

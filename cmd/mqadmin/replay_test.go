@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/lite"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 
@@ -21,7 +21,7 @@ func TestReplayLeavesOutOwnRecords(t *testing.T) {
 	} {
 		require.False(t, cut.fromClient(topic, &message.Record{}), topic)
 	}
-	require.False(t, cut.fromClient("Chats", &message.Record{QueueID: lite.ExpiryQueue}))
+	require.False(t, cut.fromClient("Chats", &message.Record{QueueID: format.ExpiryQueue}))
 	require.False(t, whole.fromClient("%RETRY%g", &message.Record{}))
 	require.True(t, cut.fromClient("%RETRY%g", &message.Record{}), "its group has gone past the original")
 }

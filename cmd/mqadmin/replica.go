@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"rmq/client"
-	"rmq/internal/overview"
-	"rmq/internal/witness"
+	"rmq/internal/front/overview"
+	"rmq/internal/server/witness"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

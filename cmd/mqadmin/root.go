@@ -17,7 +17,7 @@ import (
 	"rmq/cmd/internal/zone"
 	"rmq/engine"
 	"rmq/engine/storetool"
-	"rmq/internal/version"
+	"rmq/internal/base/version"
 )
 
 // Exit codes.

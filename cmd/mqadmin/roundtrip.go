@@ -9,10 +9,10 @@ import (
 
 	"rmq/auth"
 	"rmq/client"
+	"rmq/internal/base/run"
+	"rmq/internal/front/overview"
 	"rmq/internal/lab/grpcclient"
-	"rmq/internal/overview"
-	"rmq/internal/run"
-	v2 "rmq/proxy/v2"
+	v2 "rmq/internal/wire/v2"
 )
 
 // checkName is the topic, the consumer group and the user of checkRoundTrip.

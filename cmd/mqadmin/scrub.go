@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/remoting/protocol"
 )
 

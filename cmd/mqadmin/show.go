@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"rmq/internal/columns"
+	"rmq/internal/measure/columns"
 )
 
 // shown is a result that prints itself as text. A slice of structs with col tags needs no such method: it is printed

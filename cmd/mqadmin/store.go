@@ -15,9 +15,9 @@ import (
 	"rmq/broker"
 	"rmq/engine"
 	"rmq/engine/storetool"
-	"rmq/internal/config"
-	"rmq/internal/vfs"
-	"rmq/replication/raftlog"
+	"rmq/internal/base/config"
+	"rmq/internal/base/vfs"
+	"rmq/internal/replica/raftlog"
 )
 
 // storeFlags holds the settings that a store was written with, for stores whose files do not record them.

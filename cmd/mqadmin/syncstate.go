@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"slices"
 
-	"rmq/internal/overview"
-	"rmq/internal/witness"
+	"rmq/internal/front/overview"
+	"rmq/internal/server/witness"
 	"rmq/replication"
 )
 

@@ -11,9 +11,9 @@ import (
 	"strings"
 
 	"rmq/client"
-	"rmq/internal/attribute/unused"
-	"rmq/internal/overview"
-	"rmq/internal/quota"
+	"rmq/internal/front/overview"
+	"rmq/internal/server/quota"
+	"rmq/internal/wire/unused"
 	"rmq/remoting/protocol"
 )
 

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 
 	"rmq/client"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"rmq/internal/overview"
+	"rmq/internal/front/overview"
 )
 
 // sendTrace is one attempt of a producer to send a message.

@@ -23,11 +23,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"rmq/cmd/internal/process"
-	"rmq/internal/config"
-	"rmq/internal/daemon"
-	"rmq/internal/daemon/keyhelp"
-	"rmq/internal/memory"
-	"rmq/internal/version"
+	"rmq/internal/base/config"
+	"rmq/internal/base/memory"
+	"rmq/internal/base/version"
+	"rmq/internal/server/daemon"
+	"rmq/internal/server/daemon/keyhelp"
 	"rmq/namesrv"
 )
 

@@ -11,7 +11,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"rmq/internal/host"
+	"rmq/internal/base/host"
 )
 
 func main() {

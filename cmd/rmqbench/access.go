@@ -3,9 +3,9 @@ package main
 import (
 	"github.com/spf13/pflag"
 
-	"rmq/bench/driver/wire"
 	"rmq/cmd/internal/credentials"
-	"rmq/internal/daemon"
+	"rmq/internal/bench/driver/wire"
+	"rmq/internal/server/daemon"
 )
 
 // access has the flags for a command's connections to brokers and name servers.

@@ -17,7 +17,7 @@ import (
 
 	"rmq/bench"
 	"rmq/cmd/rmqbench/internal/sweep"
-	"rmq/internal/host"
+	"rmq/internal/base/host"
 	"rmq/results"
 	"rmq/results/report"
 )

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/internal/page"
+	"rmq/internal/measure/page"
 )
 
 const svgUsage = "write the main chart to this `path`, or all charts if it is a directory or ends with a slash"

@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/resultstest"
 	"rmq/results"
-	"rmq/results/resultstest"
 )
 
 // Proves that every chart of a page becomes a valid file, and that a single file gets the main chart.

@@ -8,10 +8,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"rmq/internal/factor"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/drive"
-	"rmq/internal/shape"
+	"rmq/internal/measure/factor"
+	"rmq/internal/measure/shape"
 	"rmq/results"
 )
 

@@ -16,11 +16,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"rmq/bench"
-	"rmq/bench/failover"
-	"rmq/bench/probe"
 	"rmq/cmd/rmqbench/internal/resultdir"
-	"rmq/internal/factor"
-	"rmq/internal/version"
+	"rmq/internal/base/version"
+	"rmq/internal/bench/failover"
+	"rmq/internal/bench/probe"
+	"rmq/internal/measure/factor"
 	"rmq/results"
 	"rmq/results/report"
 )

@@ -10,8 +10,8 @@ import (
 
 	"rmq/bench"
 	"rmq/cmd/rmqbench/internal/outage"
-	"rmq/internal/host"
-	"rmq/internal/texttable"
+	"rmq/internal/base/host"
+	"rmq/internal/measure/texttable"
 	"rmq/results"
 	"rmq/results/report"
 )

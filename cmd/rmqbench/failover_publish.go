@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"rmq/bench/probe"
+	"rmq/internal/bench/probe"
 	"rmq/results"
 	"rmq/results/report"
 )

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"rmq/bench/driver/rocketmq"
-	"rmq/internal/factor"
+	"rmq/internal/bench/driver/rocketmq"
+	"rmq/internal/measure/factor"
 	"rmq/results/report"
 )
 

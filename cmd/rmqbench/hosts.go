@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"rmq/bench"
-	"rmq/bench/driver/wire"
 	"rmq/cmd/rmqbench/internal/hosts"
-	"rmq/internal/factor"
+	"rmq/internal/bench/driver/wire"
+	"rmq/internal/measure/factor"
 	"rmq/results"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"rmq/bench"
 	"rmq/cmd/rmqbench/internal/logs"
-	"rmq/internal/factor"
+	"rmq/internal/measure/factor"
 	"rmq/results"
 )
 

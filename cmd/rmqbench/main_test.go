@@ -23,11 +23,11 @@ import (
 
 	"rmq/bench"
 	"rmq/engine"
-	"rmq/internal/factor"
+	"rmq/internal/base/vfs"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/vfs"
+	"rmq/internal/lab/resultstest"
+	"rmq/internal/measure/factor"
 	"rmq/results"
-	"rmq/results/resultstest"
 )
 
 func TestMain(m *testing.M) {

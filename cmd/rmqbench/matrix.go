@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"rmq/bench"
-	"rmq/internal/factor"
-	"rmq/internal/factor/brokerkeys"
-	"rmq/internal/shape"
+	"rmq/internal/lab/brokerkeys"
+	"rmq/internal/measure/factor"
+	"rmq/internal/measure/shape"
 	"rmq/results"
 )
 

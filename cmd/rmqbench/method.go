@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"rmq/bench"
-	"rmq/internal/factor"
-	"rmq/internal/shape"
-	"rmq/internal/verdict"
+	"rmq/internal/measure/factor"
+	"rmq/internal/measure/shape"
+	"rmq/internal/measure/verdict"
 	"rmq/results"
 )
 

@@ -3,8 +3,8 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"rmq/bench/driver/wire"
-	"rmq/internal/factor"
+	"rmq/internal/bench/driver/wire"
+	"rmq/internal/measure/factor"
 )
 
 // newNullServerCmd makes the command that the driver null-server starts as a child process.

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"rmq/bench"
-	"rmq/bench/probe"
 	"rmq/cmd/rmqbench/internal/hosts"
-	"rmq/internal/factor"
-	"rmq/internal/shape"
-	"rmq/internal/verdict"
+	"rmq/internal/bench/probe"
+	"rmq/internal/measure/factor"
+	"rmq/internal/measure/shape"
+	"rmq/internal/measure/verdict"
 	"rmq/results"
 	"rmq/results/report"
 )

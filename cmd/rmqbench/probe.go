@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"rmq/bench"
-	"rmq/bench/probe"
-	"rmq/internal/texttable"
+	"rmq/internal/bench/probe"
+	"rmq/internal/measure/texttable"
 	"rmq/results"
 )
 

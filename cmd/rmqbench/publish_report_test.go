@@ -16,10 +16,10 @@ import (
 
 	"rmq/cmd/rmqbench/internal/outage"
 	"rmq/cmd/rmqbench/internal/performance"
-	"rmq/internal/factor"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/resultstest"
+	"rmq/internal/measure/factor"
 	"rmq/results"
-	"rmq/results/resultstest"
 )
 
 // runMake returns the output of make at the root of the repository.

@@ -16,7 +16,7 @@ import (
 	"rmq/cmd/rmqbench/internal/performance"
 	"rmq/cmd/rmqbench/internal/resultdir"
 	"rmq/cmd/rmqbench/internal/sweep"
-	"rmq/internal/host"
+	"rmq/internal/base/host"
 	"rmq/results"
 	"rmq/results/report"
 )

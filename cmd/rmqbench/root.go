@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"rmq/bench"
-	"rmq/bench/probe"
-	"rmq/internal/version"
+	"rmq/internal/base/version"
+	"rmq/internal/bench/probe"
 	"rmq/results"
 	"rmq/results/report"
 )

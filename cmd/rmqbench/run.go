@@ -17,13 +17,13 @@ import (
 
 	"rmq/bench"
 	"rmq/bench/driver/embedded"
-	"rmq/bench/driver/grpc"
-	"rmq/bench/driver/null"
-	"rmq/bench/driver/wire"
 	"rmq/cmd/rmqbench/internal/hosts"
-	"rmq/internal/factor"
+	"rmq/internal/base/version"
+	"rmq/internal/bench/driver/grpc"
+	"rmq/internal/bench/driver/null"
+	"rmq/internal/bench/driver/wire"
 	"rmq/internal/lab/cluster"
-	"rmq/internal/version"
+	"rmq/internal/measure/factor"
 	"rmq/results"
 	"rmq/results/report"
 )

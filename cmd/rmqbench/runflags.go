@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"rmq/bench"
-	"rmq/bench/driver/wire"
-	"rmq/internal/factor"
+	"rmq/internal/bench/driver/wire"
+	"rmq/internal/measure/factor"
 )
 
 // runFlags are the flags of run.

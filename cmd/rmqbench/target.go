@@ -7,10 +7,10 @@ import (
 	"io"
 	"slices"
 
-	"rmq/bench/driver/wire"
-	"rmq/internal/factor"
+	"rmq/internal/bench/driver/wire"
 	"rmq/internal/lab/running"
-	"rmq/remoting"
+	"rmq/internal/measure/factor"
+	"rmq/internal/wire/remoting"
 )
 
 // target is a running cluster of rmq or Apache RocketMQ that a run loads.

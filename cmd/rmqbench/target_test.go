@@ -10,10 +10,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/bench/driver/wire"
+	"rmq/internal/bench/driver/wire"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 )
 
 // startMaster starts a broker at the name server of beside, or at a new one.

@@ -4,9 +4,9 @@ import (
 	"fmt"
 
 	"rmq/bench"
-	"rmq/bench/driver/wire"
-	"rmq/internal/factor"
+	"rmq/internal/bench/driver/wire"
 	"rmq/internal/lab/running"
+	"rmq/internal/measure/factor"
 	"rmq/results"
 )
 

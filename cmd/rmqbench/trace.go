@@ -18,7 +18,7 @@ import (
 	"rmq/cmd/rmqbench/internal/trace"
 	"rmq/engine"
 	"rmq/engine/storetool"
-	"rmq/replication/raftlog"
+	"rmq/internal/replica/raftlog"
 )
 
 // traceFlags are the flags of trace, as typed.

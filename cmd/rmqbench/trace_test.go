@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/traffic"
+	"rmq/internal/measure/traffic"
 )
 
 // Two time ranges add up to the whole trace, bad input keeps an earlier file, and corruption is reported.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/traffic"
+	"rmq/internal/measure/traffic"
 )
 
 // withTraffic changes into a directory with traces and a workload, and returns a function that runs rmqbench there.

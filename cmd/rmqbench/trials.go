@@ -16,11 +16,11 @@ import (
 	"github.com/spf13/pflag"
 
 	"rmq/bench"
-	"rmq/bench/driver/rocketmq"
 	"rmq/cmd/rmqbench/internal/resultdir"
-	"rmq/internal/factor"
-	"rmq/internal/host"
+	"rmq/internal/base/host"
+	"rmq/internal/bench/driver/rocketmq"
 	"rmq/internal/lab/ledger"
+	"rmq/internal/measure/factor"
 	"rmq/results"
 )
 

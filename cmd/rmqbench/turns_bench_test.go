@@ -13,8 +13,8 @@ import (
 
 	"rmq/bench"
 	"rmq/bench/driver/embedded"
-	"rmq/bench/driver/wire"
-	"rmq/internal/verdict"
+	"rmq/internal/bench/driver/wire"
+	"rmq/internal/measure/verdict"
 	"rmq/results/report"
 )
 

@@ -7,7 +7,7 @@ import (
 	"regexp"
 	"time"
 
-	"rmq/internal/factor"
+	"rmq/internal/measure/factor"
 )
 
 // value is a flag that is parsed when it is set. It keeps the text as typed, which manifests record and --resume compares.

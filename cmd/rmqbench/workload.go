@@ -17,9 +17,9 @@ import (
 
 	"rmq/bench"
 	"rmq/cmd/internal/yamldocs"
-	"rmq/internal/config"
-	"rmq/internal/factor"
-	"rmq/internal/shape"
+	"rmq/internal/base/config"
+	"rmq/internal/measure/factor"
+	"rmq/internal/measure/shape"
 )
 
 // ombWorkload is a workload file of the OpenMessaging Benchmark, with the defaults that a key has there.

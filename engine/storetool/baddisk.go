@@ -11,8 +11,8 @@ import (
 	"slices"
 
 	"rmq/engine/internal/disk"
-	"rmq/internal/evidence"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/evidence"
 )
 
 // badDisk is a file system whose unreadable pages read as zeros, so that one bad sector does not hide the rest of a

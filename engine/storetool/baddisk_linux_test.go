@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/internal/enginetest"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // Proves that the repair of a zeroed log announces its wait for the disk, and does not wait for files without blocks.

@@ -11,9 +11,9 @@ import (
 	"strings"
 
 	"rmq/engine"
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // nextData skips a hole of a sparse file. It returns the first offset in [pos, to] that may hold other bytes than

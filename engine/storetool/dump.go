@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"rmq/engine/format"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

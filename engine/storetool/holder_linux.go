@@ -8,7 +8,7 @@ import (
 	"strings"
 	"syscall"
 
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // lockHolder returns the process that holds the fcntl lock of a store, or 0. It reads the kernel's list and does not

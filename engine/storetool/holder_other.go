@@ -6,7 +6,7 @@ import (
 	"path"
 
 	"rmq/engine/internal/disk"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // lockHolder returns the process that holds the lock of a store, or 0. -1 is a process whose id is not known.

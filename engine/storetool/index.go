@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

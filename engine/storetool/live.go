@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"rmq/engine"
-	"rmq/engine/format"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

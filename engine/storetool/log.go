@@ -12,8 +12,8 @@ import (
 
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
-	"rmq/internal/vfs"
-	"rmq/internal/watermark"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/watermark"
 	"rmq/message"
 )
 

@@ -12,10 +12,10 @@ import (
 	"strconv"
 	"strings"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/queue"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

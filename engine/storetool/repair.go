@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"rmq/engine"
-	"rmq/engine/format"
 	"rmq/engine/internal/layout"
-	"rmq/internal/topicdirs"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/format"
+	"rmq/internal/disk/topicdirs"
 	"rmq/message"
 )
 

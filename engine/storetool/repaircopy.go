@@ -12,13 +12,13 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
-	"rmq/internal/evidence"
-	"rmq/internal/run"
-	"rmq/internal/vfs"
+	"rmq/internal/base/run"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/evidence"
+	"rmq/internal/disk/format"
 )
 
 // rebuilt are the names in the root, and stale those in rmq, that describe the old queues and index of a plain log. The

@@ -11,11 +11,11 @@ import (
 	"slices"
 
 	"rmq/engine"
-	"rmq/engine/format"
 	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/repair"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 
-	"rmq/engine/format"
-	"rmq/internal/resume"
+	"rmq/internal/disk/format"
+	"rmq/internal/disk/resume"
 	"rmq/message"
 )
 

@@ -11,12 +11,12 @@ import (
 	"path"
 
 	"rmq/engine"
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/queue"
-	"rmq/internal/binenc"
-	"rmq/internal/host"
+	"rmq/internal/base/binenc"
+	"rmq/internal/base/host"
+	"rmq/internal/disk/format"
 )
 
 // Manifest is the content of <root>/rmq/manifest. A store of Apache RocketMQ has none.

@@ -12,11 +12,11 @@ import (
 	"strconv"
 
 	"rmq/engine"
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
-	"rmq/internal/topicdirs"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/format"
+	"rmq/internal/disk/topicdirs"
 	"rmq/message"
 )
 

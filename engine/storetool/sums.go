@@ -7,11 +7,11 @@ import (
 	"fmt"
 	"path"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
-	"rmq/internal/binenc"
-	"rmq/internal/vfs"
+	"rmq/internal/base/binenc"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

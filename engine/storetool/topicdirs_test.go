@@ -9,7 +9,7 @@ import (
 
 	"rmq/engine"
 	"rmq/engine/internal/enginetest"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/message"
 )
 

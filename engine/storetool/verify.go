@@ -9,9 +9,9 @@ import (
 	"slices"
 
 	"rmq/engine"
-	"rmq/engine/format"
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/queue"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

@@ -17,8 +17,8 @@ import (
 
 	"rmq/engine"
 	"rmq/engine/internal/enginetest"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/message"
 )
 

@@ -101,18 +101,18 @@ func printing(fset *token.FileSet, f *ast.File) []token.Position {
 	return at
 }
 
-// Proves that nothing but internal/run starts a goroutine, so that each has an owner who waits for it.
+// Proves that nothing but internal/base/run starts a goroutine, so that each has an owner who waits for it.
 func TestGoroutinesHaveOwners(t *testing.T) {
 	labtest.Long(t)
 	fset := token.NewFileSet()
 	for _, name := range programs(t) {
-		if under(name, "internal/run", "internal/crashtest", "test") {
+		if under(name, "internal/base/run", "internal/lab/crashtest", "test") {
 			continue
 		}
 		f, err := parser.ParseFile(fset, filepath.Join(root, name), nil, parser.SkipObjectResolution)
 		require.NoError(t, err)
 		for _, at := range goStatements(fset, f) {
-			t.Errorf("%s starts a goroutine without an owner that waits for it: use internal/run", at)
+			t.Errorf("%s starts a goroutine without an owner that waits for it: use internal/base/run", at)
 		}
 	}
 }
@@ -122,7 +122,7 @@ func TestOnlyCommandsPrint(t *testing.T) {
 	labtest.Long(t)
 	fset := token.NewFileSet()
 	for _, name := range programs(t) {
-		if under(name, "cmd", "internal/crashtest", "test", "internal/host/process_windows.go") {
+		if under(name, "cmd", "internal/lab/crashtest", "test", "internal/base/host/process_windows.go") {
 			continue
 		}
 		f, err := parser.ParseFile(fset, filepath.Join(root, name), nil, parser.SkipObjectResolution)
@@ -141,8 +141,8 @@ func TestNoRightsForOthers(t *testing.T) {
 	open := regexp.MustCompile(`(Mkdir|OpenFile|Open|Write)\w*\(.*, 0o?[0-7]{2}[1-7]\b|os\.Create\(|ModePerm`)
 	require.Regexp(t, open, "fs.MkdirAll(dir, 0o755)")
 	for _, name := range programs(t) {
-		if under(name, "bench", "cmd/rmqbench", "results", "test", "tools", "examples", "cmd/mqadmin/man.go", "internal/lab",
-			"internal/crashtest", "internal/vfs/powercut", "internal/vfs/vfstest", "engine/internal/enginetest", "replication/conformance") {
+		if under(name, "bench", "internal/bench", "cmd/rmqbench", "results", "test", "tools", "examples", "cmd/mqadmin/man.go", "internal/lab",
+			"internal/lab/crashtest", "internal/base/vfs/powercut", "internal/base/vfs/vfstest", "engine/internal/enginetest", "replication/conformance") {
 			continue
 		}
 		b, err := os.ReadFile(filepath.Join(root, name))

@@ -9,14 +9,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/factor"
+	"rmq/internal/measure/factor"
 )
 
-var toolkit = regexp.MustCompile(`^(bench|results|cmd/rmqbench|internal/(factor|page))/`)
+var toolkit = regexp.MustCompile(`^(bench|results|cmd/rmqbench|internal/(bench|measure/(factor|page)))/`)
 
 // namesSystems are the files that are about particular systems. A new system needs a line only in the first.
 var namesSystems = regexp.MustCompile("^(" + strings.Join([]string{
-	"internal/factor/systems.go",
+	"internal/measure/factor/systems.go",
 	"cmd/rmqbench/internal/logs/logs.go",          // the drivers of the embedded logs
 	"cmd/rmqbench/internal/performance/claims.go", // published claims about them
 	"cmd/rmqbench/internal/sweep/topics.go",       // the systems that this sweep measures
@@ -31,13 +31,14 @@ func TestSystemsComeFromTable(t *testing.T) {
 		if !toolkit.MatchString(file) || namesSystems.MatchString(file) {
 			continue
 		}
+		dir := strings.TrimPrefix(path.Dir(file), "internal/")
 		text, err := os.ReadFile(path.Join(root, file))
 		require.NoError(t, err)
 		for line := range strings.Lines(string(text)) {
 			code, _, _ := strings.Cut(line, "// ")
 			for _, name := range literal.FindAllStringSubmatch(code, -1) {
-				if ownDriver := strings.HasPrefix("bench/driver/"+name[1], path.Dir(file)) && path.Dir(file) != "bench"; !ownDriver {
-					t.Errorf("%s names %s: use a trait or a constant of internal/factor/systems.go", file, name[0])
+				if !strings.HasPrefix("bench/driver/"+name[1], dir) || dir == "bench" {
+					t.Errorf("%s names %s: use a trait or a constant of internal/measure/factor/systems.go", file, name[0])
 				}
 			}
 		}

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"rmq/internal/binenc"
+	"rmq/internal/base/binenc"
 )
 
 // maxRegisterBytes is the most that a compressed registration may hold once it is unpacked.

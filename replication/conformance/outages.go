@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"rmq/internal/host"
+	"rmq/internal/base/host"
 	"rmq/internal/lab/cluster"
 	"rmq/remoting/protocol"
 	"rmq/replication/modes"

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"rmq/bench/driver/wire"
+	"rmq/internal/bench/driver/wire"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/ledger"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication/modes"
 	"rmq/results"

@@ -7,9 +7,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/resultstest"
 	"rmq/results"
 	"rmq/results/report"
-	"rmq/results/resultstest"
 )
 
 // Proves that both forms show the parts, the causes and the unexplained rest, and that the GC pause is the broker's.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/internal/page"
-	"rmq/internal/verdict"
+	"rmq/internal/measure/page"
+	"rmq/internal/measure/verdict"
 	"rmq/results"
 )
 

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/internal/page"
-	"rmq/internal/verdict"
+	"rmq/internal/measure/page"
+	"rmq/internal/measure/verdict"
 	"rmq/replication/modes"
 	"rmq/results"
 )

@@ -2,7 +2,7 @@
 // file that fetches nothing. It reads the files of a run and nothing else, and the same files give
 // the same bytes.
 //
-// Every report builds a page of rmq/internal/page.
+// Every report builds a page of rmq/internal/measure/page.
 // The answer comes first. A number carries its unit and its spread. A broken result is marked as broken and
 // takes no part in a comparison.
 //

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"rmq/internal/page"
+	"rmq/internal/measure/page"
 	"rmq/results"
 )
 

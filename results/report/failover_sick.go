@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strconv"
 
-	"rmq/internal/page"
+	"rmq/internal/measure/page"
 	"rmq/results"
 )
 

@@ -8,9 +8,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/lab/resultstest"
 	"rmq/results"
 	"rmq/results/report"
-	"rmq/results/resultstest"
 )
 
 // madeUp is an invented failover run: the leader is gone for a while, longer with every trial.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"rmq/internal/factor"
-	"rmq/internal/page"
+	"rmq/internal/measure/factor"
+	"rmq/internal/measure/page"
 	"rmq/results"
 )
 

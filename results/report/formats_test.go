@@ -14,9 +14,9 @@ import (
 	"golang.org/x/perf/benchfmt"
 
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/resultstest"
 	"rmq/results"
 	"rmq/results/report"
-	"rmq/results/resultstest"
 )
 
 // exported is a made-up run of four settings and three runs each in a format; one measurement of the first setting is

@@ -17,9 +17,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/resultstest"
 	"rmq/results"
 	"rmq/results/report"
-	"rmq/results/resultstest"
 )
 
 // troubled is a run with everything that can go wrong in it: an invalid cell, an invalid

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"rmq/internal/page"
+	"rmq/internal/measure/page"
 	"rmq/results"
 )
 

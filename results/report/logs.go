@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"maps"
 
-	"rmq/internal/factor"
+	"rmq/internal/measure/factor"
 	"rmq/results"
 )
 

@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/resultstest"
 	"rmq/results"
-	"rmq/results/resultstest"
 )
 
 // Proves that a large fall within one round, and steal time in most, mark their figures, and that noise does not.

@@ -3,7 +3,7 @@ package report
 import (
 	"fmt"
 
-	"rmq/internal/page"
+	"rmq/internal/measure/page"
 	"rmq/results"
 )
 

@@ -8,9 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/resultstest"
 	"rmq/results"
 	"rmq/results/report"
-	"rmq/results/resultstest"
 )
 
 const neighbour = " neighbour=1000"

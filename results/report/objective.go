@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"rmq/internal/page"
+	"rmq/internal/measure/page"
 	"rmq/results"
 )
 

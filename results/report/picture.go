@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"io"
 
-	"rmq/internal/page"
+	"rmq/internal/measure/page"
 	"rmq/results"
 )
 

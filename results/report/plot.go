@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"rmq/internal/page"
+	"rmq/internal/measure/page"
 	"rmq/results"
 )
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/internal/factor"
-	"rmq/internal/page"
+	"rmq/internal/measure/factor"
+	"rmq/internal/measure/page"
 	"rmq/results"
 )
 

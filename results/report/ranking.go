@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"rmq/internal/verdict"
+	"rmq/internal/measure/verdict"
 	"rmq/results"
 )
 

@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"strings"
 
-	"rmq/internal/page"
-	"rmq/internal/texttable"
-	"rmq/internal/verdict"
+	"rmq/internal/measure/page"
+	"rmq/internal/measure/texttable"
+	"rmq/internal/measure/verdict"
 	"rmq/results"
 )
 

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/internal/factor"
-	"rmq/internal/page"
-	"rmq/internal/verdict"
+	"rmq/internal/measure/factor"
+	"rmq/internal/measure/page"
+	"rmq/internal/measure/verdict"
 	"rmq/results"
 )
 

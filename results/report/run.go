@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"rmq/internal/page"
+	"rmq/internal/measure/page"
 	"rmq/results"
 )
 

@@ -8,7 +8,7 @@ import (
 	"io"
 	"slices"
 
-	"rmq/internal/page"
+	"rmq/internal/measure/page"
 )
 
 // ErrNoSection is wrapped by the error of [ReplaceSection] for a page that has neither marker of the section.

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"io"
 
-	"rmq/internal/page"
+	"rmq/internal/measure/page"
 	"rmq/results"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/internal/page"
+	"rmq/internal/measure/page"
 	"rmq/replication/modes"
 	"rmq/results"
 )

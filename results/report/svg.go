@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"rmq/internal/page"
+	"rmq/internal/measure/page"
 )
 
 // svg writes one chart. It draws shapes and text, not data; every colour, width and font

@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"strings"
 
-	"rmq/internal/factor"
-	"rmq/internal/page"
-	"rmq/internal/shape"
+	"rmq/internal/measure/factor"
+	"rmq/internal/measure/page"
+	"rmq/internal/measure/shape"
 	"rmq/results"
 )
 

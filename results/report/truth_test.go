@@ -11,9 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/resultstest"
 	"rmq/results"
 	"rmq/results/report"
-	"rmq/results/resultstest"
 )
 
 type truth = resultstest.Truth

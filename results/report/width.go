@@ -4,7 +4,7 @@ import (
 	"io"
 	"strings"
 
-	"rmq/internal/page"
+	"rmq/internal/measure/page"
 )
 
 // Width returns the number of columns for lines written to w: the width of the terminal, else COLUMNS, else 80.

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/grpcclient"
-	v2 "rmq/proxy/v2"
+	v2 "rmq/internal/wire/v2"
 )
 
 // Client is a client whose connections end with its test.

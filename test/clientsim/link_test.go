@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/internal/base/run"
 	"rmq/internal/lab/memnet"
-	"rmq/internal/run"
 )
 
 const (

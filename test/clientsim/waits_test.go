@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"rmq/client"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/remoting/protocol"
 	"rmq/test/virtual"
 )

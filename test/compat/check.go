@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"rmq/engine"
-	"rmq/engine/format"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/client"
+	"rmq/internal/base/steady/steadytest"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/steady/steadytest"
 	"rmq/remoting/protocol"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"rmq/broker"
 	"rmq/client"
-	"rmq/internal/quota"
+	"rmq/internal/server/quota"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/witness"
+	"rmq/internal/server/witness"
 	"rmq/remoting/protocol"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"testing"
 
-	"rmq/engine/format"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

@@ -23,10 +23,10 @@ import (
 	"rmq/client"
 	"rmq/engine"
 	"rmq/engine/storetool"
+	"rmq/internal/base/vfs"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/vfs"
+	"rmq/internal/replica/raftlog"
 	"rmq/message"
-	"rmq/replication/raftlog"
 	"rmq/results"
 	"rmq/results/report"
 )

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/shape"
+	"rmq/internal/measure/shape"
 )
 
 // checkTrace checks that each row of a trace is read as it was written, and that the trace keeps the id by which compare

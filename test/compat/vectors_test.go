@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/engine/format"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

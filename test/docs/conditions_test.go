@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/health"
+	"rmq/internal/server/health"
 )
 
 // gathered are the kinds that no node reports of itself, and so have no metric.

@@ -18,8 +18,8 @@ import (
 
 	"rmq/auth"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 

@@ -12,10 +12,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker"
-	"rmq/internal/config"
-	"rmq/internal/daemon/keyhelp"
+	"rmq/internal/base/config"
+	"rmq/internal/base/vfs"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/vfs"
+	"rmq/internal/server/daemon/keyhelp"
 	"rmq/namesrv"
 )
 
@@ -79,7 +79,7 @@ func (p program) requireTests(t *testing.T, shown map[string]*evidence) {
 		}
 		require.NotNil(t, e, "%s needs a line with its test in %s", name, evidenceFile)
 		require.NotEmpty(t, e.tests, "%s names no test in %s", name, evidenceFile)
-		require.Empty(t, e.why, "%s: describe its limits in internal/daemon/keyhelp", name)
+		require.Empty(t, e.why, "%s: describe its limits in internal/server/daemon/keyhelp", name)
 		e.used = true
 	}
 }
@@ -94,7 +94,7 @@ func keysPage(t *testing.T, shown map[string]*evidence) string {
 		"A key marked *live* takes effect [without a restart](../OPERATIONS.md#configuration).\n" +
 		keyhelp.AboutSizes + "\n")
 	for _, p := range keyPrograms() {
-		require.NoError(t, p.help.Gaps, "describe the keys of mq%s in internal/daemon/keyhelp", p.name)
+		require.NoError(t, p.help.Gaps, "describe the keys of mq%s in internal/server/daemon/keyhelp", p.name)
 		p.requireTests(t, shown)
 
 		fmt.Fprintf(&b, "\n## mq%s\n", p.name)

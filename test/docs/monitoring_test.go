@@ -16,8 +16,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"rmq/broker"
+	"rmq/internal/base/version"
 	"rmq/internal/lab/cluster"
-	"rmq/internal/version"
 	"rmq/namesrv"
 )
 

@@ -17,8 +17,8 @@ import (
 
 	"rmq/auth"
 	"rmq/broker"
-	"rmq/internal/memory"
-	"rmq/internal/version"
+	"rmq/internal/base/memory"
+	"rmq/internal/base/version"
 	"rmq/namesrv"
 	"rmq/remoting/protocol"
 )

@@ -13,7 +13,7 @@ import (
 
 	"rmq/client"
 	"rmq/internal/lab/labtest"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

@@ -20,14 +20,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/bench/probe"
 	"rmq/client"
+	"rmq/internal/base/vfs/powercut"
+	"rmq/internal/bench/probe"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/drive"
 	"rmq/internal/lab/fault"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/vfs/powercut"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/replication/modes"
 )
 

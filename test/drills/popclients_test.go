@@ -13,7 +13,7 @@ import (
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/fault"
 	"rmq/internal/lab/ledger"
-	"rmq/proxy/v2"
+	v2 "rmq/internal/wire/v2"
 	"rmq/test/client5"
 )
 

@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
+	"rmq/internal/base/run"
 	"rmq/internal/lab/fault"
 	"rmq/internal/lab/ledger"
-	"rmq/internal/run"
-	"rmq/proxy/v2"
+	v2 "rmq/internal/wire/v2"
 	"rmq/test/client5"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/base/run"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/run"
 	"rmq/remoting/protocol"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"rmq/client"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/witness"
+	"rmq/internal/server/witness"
 	"rmq/replication/modes"
 )
 

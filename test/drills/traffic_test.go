@@ -13,10 +13,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/client"
+	"rmq/internal/base/run"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/ledger"
 	"rmq/internal/lab/repeat"
-	"rmq/internal/run"
 )
 
 // traffic are producers and a consumer as an application has them, of package client, and the books of

@@ -17,8 +17,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/base/run"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/run"
 )
 
 // browser is a headless Chromium with one page, driven over a pipe (Chrome DevTools Protocol).

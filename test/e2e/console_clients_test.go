@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/client"
-	"rmq/console"
+	"rmq/internal/front/console"
 	"rmq/internal/lab/labtest"
 	"rmq/test/access"
 )

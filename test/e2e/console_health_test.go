@@ -6,8 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/front/overview"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/overview"
 	"rmq/remoting/protocol"
 )
 

@@ -15,10 +15,10 @@ import (
 
 	"rmq/auth"
 	"rmq/client"
-	"rmq/console"
+	"rmq/internal/front/console"
+	"rmq/internal/front/overview"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/sim"
-	"rmq/internal/overview"
 	"rmq/remoting/protocol"
 	"rmq/replication/modes"
 	"rmq/test/access"

@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/client"
-	"rmq/console"
+	"rmq/internal/front/console"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/sim"
 	"rmq/test/goclient"

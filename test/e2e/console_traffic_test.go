@@ -14,10 +14,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/client"
-	"rmq/internal/freeport"
+	"rmq/internal/base/freeport"
+	"rmq/internal/base/run"
 	lab "rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/run"
 	"rmq/remoting/protocol"
 	"rmq/replication/modes"
 	"rmq/test/goclient"

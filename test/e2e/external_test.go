@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/client"
-	"rmq/internal/freeport"
+	"rmq/internal/base/freeport"
 	"rmq/internal/lab/sim"
 	"rmq/message"
 	"rmq/remoting/protocol"

@@ -7,9 +7,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/front/overview"
+	"rmq/internal/front/userdiff"
 	"rmq/internal/lab/sim"
-	"rmq/internal/overview"
-	"rmq/internal/userdiff"
 	"rmq/remoting/protocol"
 )
 

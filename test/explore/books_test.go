@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"rmq/internal/base/run"
 	"rmq/internal/lab/ledger"
-	"rmq/internal/run"
 	"rmq/message"
 	"rmq/remoting/protocol"
 	"rmq/replication"

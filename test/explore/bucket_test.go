@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
 )
 
 const bucketDir = "/bucket"

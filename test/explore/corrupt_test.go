@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/fault"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
 )
 
 // corrupt damages a file on the one bad drive of the world, whether its node runs or not. It spares the bytes of the log

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/internal/base/run"
 	"rmq/internal/lab/ledger"
-	"rmq/internal/run"
 	"rmq/message"
 	"rmq/remoting/protocol"
 	"rmq/replication"

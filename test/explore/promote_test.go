@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

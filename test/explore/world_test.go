@@ -15,9 +15,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/sim"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
 	"rmq/test/virtual"
 )
 

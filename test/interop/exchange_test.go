@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
-	"rmq/engine/format"
 	"rmq/engine/storetool"
+	"rmq/internal/disk/format"
 	"rmq/message"
 	"rmq/test/compat"
 )

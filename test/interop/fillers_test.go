@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
-	"rmq/engine/format"
 	"rmq/engine/storetool"
+	"rmq/internal/disk/format"
 )
 
 // TestFillers proves that Apache's recovery reads through fillers, an early blank and records with our checksum, and

@@ -56,7 +56,7 @@ interop-programs: peer-seaweedfs $(STORE_CLASSES) $(FRAMES_CLASSES) $(JAVA_CLIEN
 interop-goldens: # let Apache write the sample directories of test/compat anew
 	$(MAKE) suite NAME=interop-store SHORT=1 ARGS='-run TestGoldens -regenerate'
 
-interop-ha-goldens: # let Apache's master and slave speak anew for the samples of replication/ha
+interop-ha-goldens: # let Apache's master and slave speak anew for the samples of internal/replica/ha
 	$(MAKE) suite NAME=interop ARGS='-run TestApachePair -regenerate'
 
 interop-frames-goldens: $(FRAMES_CLASSES) # let the Java client write the sample frames of test/compat anew

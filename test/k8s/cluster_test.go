@@ -16,7 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 )
 
 // firstNode is the address of a node, as the host outside the cluster has it.

@@ -15,7 +15,7 @@ import (
 	"rmq/engine"
 	"rmq/engine/storetool"
 	"rmq/internal/lab/labtest"
-	"rmq/replication/raftlog"
+	"rmq/internal/replica/raftlog"
 )
 
 func TestMain(m *testing.M) {

@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/client"
-	"rmq/internal/freeport"
+	"rmq/internal/base/freeport"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
 )

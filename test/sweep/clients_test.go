@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"rmq/internal/lab/ledger"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 	"rmq/test/virtual"
 )

@@ -8,7 +8,7 @@ import (
 	"os"
 	"strings"
 
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // bucketDir is where every node mounts the bucket. A directory stands in for S3, whose sockets would stop the virtual clock.

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // kind is the way in which a read fails.

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"io"
 
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // The rest of the suite also builds in trees without mapped reads.

@@ -15,7 +15,7 @@ import (
 
 	"rmq/broker"
 	"rmq/engine/storetool"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 	"rmq/remoting/protocol"
 	"rmq/test/virtual"
 )

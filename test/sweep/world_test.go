@@ -12,10 +12,10 @@ import (
 	"sync"
 	"time"
 
+	"rmq/internal/base/run"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/sim"
-	"rmq/internal/run"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
 	"rmq/test/virtual"
 )
 

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"rmq/internal/lab/memnet"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 

@@ -22,7 +22,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"rmq/proxy/v2"
+	v2 "rmq/internal/wire/v2"
 	"rmq/remoting/protocol"
 	"rmq/replication/modes"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/client"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

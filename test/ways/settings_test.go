@@ -19,11 +19,11 @@ import (
 	"rmq/auth"
 	"rmq/broker"
 	"rmq/client"
-	"rmq/internal/certs/certtest"
+	"rmq/internal/front/proxy"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/sim"
+	"rmq/internal/server/certs/certtest"
 	"rmq/message"
-	"rmq/proxy"
 	"rmq/remoting/protocol"
 	"rmq/replication/modes"
 )

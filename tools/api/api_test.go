@@ -2,6 +2,7 @@ package api
 
 import (
 	"flag"
+	"go/types"
 	"maps"
 	"os"
 	"os/exec"
@@ -12,34 +13,69 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/exp/apidiff"
 )
 
-var releases = flag.String("releases", "", "the `commits` to compare with")
+var (
+	release = flag.String("release", "", "the `commit` to compare with")
+	update  = flag.Bool("update", false, "write "+droppedFile)
+)
 
-// Proves that the exported API of every package outside internal, cmd and test still has all that each release had.
-func TestReleasedAPI(t *testing.T) {
-	require.NotEmpty(t, *releases, "run make api")
-	now := load(t, "../..", "rmq")
-	for commit := range strings.FieldsSeq(*releases) {
-		t.Run(commit, func(t *testing.T) { compareWith(t, commit, now) })
+// droppedFile has the names of the last release that were removed or changed on purpose. CHANGELOG.md has their upgrade steps.
+const droppedFile = "dropped.txt"
+
+// supported returns the import paths in the table of the manual.
+func supported(t *testing.T) (paths []string) {
+	manual, err := os.ReadFile("../../docs/LIBRARY.md")
+	require.NoError(t, err)
+	_, table, _ := strings.Cut(string(manual), "\n## Supported packages\n")
+	for _, m := range regexp.MustCompile("`(rmq/[a-z/]+)`").FindAllStringSubmatch(table, -1) {
+		paths = append(paths, m[1])
 	}
+	return paths
 }
 
-// mayChange matches the constants whose values are no part of the API: the version of the load, which rises with each change
-// of it, and the flush modes, of which the default is zero.
-var mayChange = regexp.MustCompile(`^(results\.WorkloadVersion|engine\.(Async|Sync)Flush): value changed`)
-
-func compareWith(t *testing.T, commit string, now *module) {
-	dir := t.TempDir()
-	const unpack = `git -C ../.. archive "$0" '*.go' '*go.mod' go.sum ':!*_test.go' ':!cmd' ':!test' | tar -x -C "$1"`
-	out, err := exec.CommandContext(t.Context(), "sh", "-c", unpack, commit, dir).CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	broken := slices.DeleteFunc(breaks(load(t, dir, "rmq"), now), func(line string) bool {
-		return mayChange.MatchString(line)
-	})
-	if len(broken) > 0 {
-		t.Errorf("programs written for %s do not build any more: keep each old name, as an alias or a call of the new one:\n%s", commit, strings.Join(broken, "\n"))
+// Proves that the manual names exactly the packages that a program can import, and that they have all that the last release had.
+func TestReleasedAPI(t *testing.T) {
+	require.NotEmpty(t, *release, "run make api")
+	paths := supported(t)
+	now := load(t, "../..", "rmq")
+	var importable []string
+	for _, p := range now.Packages {
+		if !strings.HasPrefix(p.Path(), "rmq/test/") {
+			importable = append(importable, p.Path())
+		}
 	}
+	require.ElementsMatch(t, paths, importable, "move a package below internal, or add it to the manual")
+
+	dir := t.TempDir()
+	const unpack = `git -C ../.. archive "$0" '*.go' '*go.mod' go.sum ':!*_test.go' ':!test' | tar -x -C "$1"`
+	out, err := exec.CommandContext(t.Context(), "sh", "-c", unpack, *release, dir).CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	before := load(t, dir, "rmq")
+	before.Packages = slices.DeleteFunc(before.Packages, func(p *types.Package) bool { return !slices.Contains(paths, p.Path()) })
+
+	// The version of the load rises with each change of it.
+	broken := slices.DeleteFunc(breaks(before, now), func(line string) bool { return line == "results.WorkloadVersion: value changed" })
+	text := strings.Join(append(broken, ""), "\n")
+	if *update {
+		require.NoError(t, os.WriteFile(droppedFile, []byte(text), 0o644))
+	}
+	dropped, err := os.ReadFile(droppedFile)
+	require.NoError(t, err)
+	require.Equal(t, string(dropped), text, "if users gain from this break, add its upgrade step to CHANGELOG.md, and run make api ARGS=-update")
+}
+
+// breaks lists what keeps programs that use before from building with now, a sorted line for each name.
+func breaks(before, now *apidiff.Module) (lines []string) {
+	details := regexp.MustCompile(`changed from .*`)
+	for _, change := range apidiff.ModuleChanges(before, now).Changes {
+		if !change.Compatible {
+			lines = append(lines, details.ReplaceAllString(strings.TrimPrefix(change.Message, "./"), "changed"))
+		}
+	}
+	slices.Sort(lines)
+	return slices.Compact(lines)
 }
 
 const released = `package a
@@ -58,13 +94,9 @@ type Opener interface{ Open(n int) error }
 func Make(o Opener) *Box { return nil }
 `
 
-// Proves that each way of breaking a user of a package is reported, and that additions and moves that leave an
-// alias are not.
+// Proves that each way of breaking a user of a package is reported, and that additions are not.
 func TestBreaks(t *testing.T) {
 	edit := func(pairs ...string) string { return strings.NewReplacer(pairs...).Replace(released) }
-	// as moved code leaves its old package
-	const forward = "package a\n\nimport \"m/internal/c\"\n\nconst Limit = c.Limit\n\ntype (\n\tBox = c.Box\n\tOpener = c.Opener\n)\n\nfunc Make(o Opener) *Box { return c.Make(o) }\n"
-	inC := strings.Replace(released, "package a", "package c", 1)
 	for name, c := range map[string]struct {
 		files map[string]string // below the module, beside package b, which uses a
 		want  string            // in what is reported; "": nothing is
@@ -72,22 +104,14 @@ func TestBreaks(t *testing.T) {
 		"same":             {files: map[string]string{"a/a.go": released}},
 		"addition":         {files: map[string]string{"a/a.go": edit("Size int", "Size, Weight int") + "\nfunc More() {}\n", "d/d.go": "package d\n"}},
 		"function removed": {files: map[string]string{"a/a.go": edit("func Make", "func make2")}, want: "Make: removed"},
-		"parameter":        {files: map[string]string{"a/a.go": edit("Make(o Opener)", "Make(o Opener, n int)")}, want: "Make: changed from"},
-		"field":            {files: map[string]string{"a/a.go": edit("Size int", "Size int64")}, want: "Box.Size: changed from int to int64"},
+		"parameter":        {files: map[string]string{"a/a.go": edit("Make(o Opener)", "Make(o Opener, n int)")}, want: "Make: changed"},
+		"field":            {files: map[string]string{"a/a.go": edit("Size int", "Size int64")}, want: "Box.Size: changed"},
 		"constant":         {files: map[string]string{"a/a.go": edit("Limit = 8", "Limit = 9")}, want: "Limit: value changed"},
 		"method of an interface": {
 			files: map[string]string{"a/a.go": edit("interface{ Open(n int) error }", "interface{ Open(n int) error; Shut() }") + "\nfunc (b *Box) Shut() {}\n"},
 			want:  "Opener.Shut: added",
 		},
 		"package removed": {files: map[string]string{"b/b.go": "package b\n\nfunc Use(x struct{}) {}\n"}, want: "package m/a: removed"},
-		"moved":           {files: map[string]string{"a/a.go": forward, "internal/c/c.go": inC}},
-		"moved, then a field removed": {
-			files: map[string]string{"a/a.go": forward, "internal/c/c.go": strings.Replace(inC, "Size int", "", 1)}, want: "a.Box.Size: removed",
-		},
-		"moved, then a method changed": {
-			files: map[string]string{"a/a.go": forward, "internal/c/c.go": strings.Replace(inC, "(b *Box) Open(n int)", "(b *Box) Open(n int64)", 1)},
-			want:  "a.(*Box).Open: changed from",
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			user := map[string]string{"b/b.go": "package b\n\nimport \"m/a\"\n\nfunc Use(x a.Box) {}\n"}
@@ -105,7 +129,7 @@ func TestBreaks(t *testing.T) {
 	}
 }
 
-func write(t *testing.T, files map[string]string) *module {
+func write(t *testing.T, files map[string]string) *apidiff.Module {
 	t.Helper()
 	dir := t.TempDir()
 	files["go.mod"] = "module m\n\ngo 1.26\n"

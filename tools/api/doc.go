@@ -1,2 +1,2 @@
-// Package api proves that Go programs written against a release still build. `make api` runs it.
+// Package api proves that programs which use the supported packages of the last release still build. `make api` runs it.
 package api

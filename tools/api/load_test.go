@@ -17,12 +17,6 @@ import (
 	"golang.org/x/exp/apidiff"
 )
 
-// module has the types of a Go module and of its dependencies.
-type module struct {
-	public apidiff.Module // the packages that other modules can import
-	all    packages
-}
-
 // packages are by import path.
 type packages map[string]*types.Package
 
@@ -44,8 +38,9 @@ type listed struct {
 // standard is the same for all modules.
 var standard = packages{"unsafe": types.Unsafe}
 
-// load checks the declarations of the module in dir. That takes seconds, and compiling it a minute.
-func load(t *testing.T, dir, path string) *module {
+// load checks the declarations of the module in dir. It returns the packages that other modules can import.
+// That takes seconds, and compiling it a minute.
+func load(t *testing.T, dir, path string) *apidiff.Module {
 	list := exec.CommandContext(t.Context(), "go", "list", "-deps", "-json=ImportPath,Name,Dir,GoFiles,Standard,DepOnly", "./...")
 	list.Dir = dir
 	list.Env = append(list.Environ(), "CGO_ENABLED=0")
@@ -53,7 +48,8 @@ func load(t *testing.T, dir, path string) *module {
 	out, err := list.Output()
 	require.NoError(t, err)
 
-	m := &module{public: apidiff.Module{Path: path}, all: packages{}}
+	m := &apidiff.Module{Path: path}
+	all := packages{}
 	for in := json.NewDecoder(bytes.NewReader(out)); in.More(); {
 		var p listed
 		require.NoError(t, in.Decode(&p))
@@ -62,15 +58,15 @@ func load(t *testing.T, dir, path string) *module {
 			if standard[p.ImportPath] == nil {
 				standard[p.ImportPath] = p.check(t, standard)
 			}
-			m.all[p.ImportPath] = standard[p.ImportPath]
+			all[p.ImportPath] = standard[p.ImportPath]
 		case p.Name != "main":
-			m.all[p.ImportPath] = p.check(t, m.all)
+			all[p.ImportPath] = p.check(t, all)
 			if !p.DepOnly && !slices.Contains(strings.Split(p.ImportPath, "/"), "internal") {
-				m.public.Packages = append(m.public.Packages, m.all[p.ImportPath])
+				m.Packages = append(m.Packages, all[p.ImportPath])
 			}
 		}
 	}
-	require.NotEmpty(t, m.public.Packages)
+	require.NotEmpty(t, m.Packages)
 	return m
 }
 

@@ -1,4 +1,4 @@
-// Command client loads Apache Pulsar for rmqbench: see package rmq/bench/driver/exec for what it is told. It is a module
+// Command client loads Apache Pulsar for rmqbench: see package rmq/internal/bench/driver/exec for what it is told. It is a module
 // of its own, so that the Go client of Pulsar and all that comes with it stay out of ours.
 package main
 
@@ -13,8 +13,8 @@ import (
 	"github.com/apache/pulsar-client-go/pulsar"
 	"github.com/apache/pulsar-client-go/pulsar/log"
 
-	"rmq/bench/driver/exec"
-	"rmq/bench/driver/peer"
+	"rmq/internal/bench/driver/exec"
+	"rmq/internal/bench/driver/peer"
 	"rmq/results"
 )
 

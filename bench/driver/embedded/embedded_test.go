@@ -14,8 +14,8 @@ import (
 	"rmq/bench"
 	"rmq/bench/driver/embedded"
 	"rmq/engine"
+	"rmq/internal/base/vfs"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/vfs"
 	"rmq/results"
 )
 

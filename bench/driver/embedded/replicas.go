@@ -11,13 +11,13 @@ import (
 
 	"rmq/bench"
 	"rmq/engine"
+	"rmq/internal/disk/sendtime"
 	"rmq/internal/lab/repeat"
-	"rmq/internal/sendtime"
-	"rmq/internal/sendtime/storeevents"
+	"rmq/internal/replica/ha"
+	"rmq/internal/replica/raftlog"
+	"rmq/internal/storeevents"
 	"rmq/replication"
-	"rmq/replication/ha"
 	"rmq/replication/modes"
-	"rmq/replication/raftlog"
 )
 
 // log is the part of a node that the driver uses.

@@ -7,7 +7,7 @@ import (
 
 	"rmq/bench"
 	"rmq/engine"
-	"rmq/internal/sendtime"
+	"rmq/internal/disk/sendtime"
 )
 
 // submission has the times of one vector.

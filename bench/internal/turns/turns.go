@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strconv"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 )
 
 // Side is one participant, for its own goroutine.

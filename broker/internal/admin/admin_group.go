@@ -5,12 +5,12 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/broker/internal/lite"
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
-	"rmq/broker/lite"
-	"rmq/internal/attribute/unused"
+	"rmq/internal/wire/unused"
 	"rmq/remoting/protocol"
 )
 

@@ -10,9 +10,9 @@ import (
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
-	"rmq/internal/attribute"
-	"rmq/internal/attribute/unused"
-	"rmq/internal/evidence"
+	"rmq/internal/disk/evidence"
+	"rmq/internal/server/attribute"
+	"rmq/internal/wire/unused"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

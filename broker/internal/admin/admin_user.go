@@ -8,8 +8,8 @@ import (
 	"rmq/auth"
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/rpc"
-	"rmq/internal/fingerprint"
-	"rmq/remoting"
+	"rmq/internal/wire/fingerprint"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

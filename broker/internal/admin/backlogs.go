@@ -2,8 +2,8 @@ package admin
 
 import (
 	"rmq/broker/internal/names"
-	"rmq/broker/transaction"
 	"rmq/engine"
+	"rmq/internal/disk/format"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -38,7 +38,7 @@ func (svc *Service) unread(add backlogFunc) {
 	readers := c.readers()
 	for _, t := range c.configs() {
 		topic := t.TopicName
-		isDead := names.IsDLQTopic(topic) || topic == transaction.GivenUpTopic
+		isDead := names.IsDLQTopic(topic) || topic == format.GivenUpTopic
 		// A segment is deleted only after its upload, and a bucket serves all but lite topics.
 		inBucket := svc.Tier != nil && t.MessageType() != protocol.TypeLite
 		if inBucket || len(readers[topic]) == 0 && !isDead {
@@ -74,6 +74,6 @@ func (svc *Service) undelivered(add backlogFunc) {
 
 	oldestEnd := svc.Store.Min() + svc.Store.Options().SegmentBytes
 	add("the delivery of timed messages", message.TopicTimer, 0, svc.delay.VacateTimed(oldestEnd))
-	svc.produce.Transact.RewriteBefore(svc.EndsAt(oldestEnd, transaction.HalfTopic, 0))
-	add("open transactions", transaction.HalfTopic, 0, svc.produce.Transact.Oldest())
+	svc.produce.Transact.RewriteBefore(svc.EndsAt(oldestEnd, format.HalfTopic, 0))
+	add("open transactions", format.HalfTopic, 0, svc.produce.Transact.Oldest())
 }

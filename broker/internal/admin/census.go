@@ -11,9 +11,9 @@ import (
 
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/names"
-	"rmq/broker/transaction"
 	"rmq/engine"
-	"rmq/internal/retire"
+	"rmq/internal/disk/format"
+	"rmq/internal/wire/retire"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -187,7 +187,7 @@ func (c *census) noteTopic(t *protocol.TopicConfig, groups []string) {
 	switch {
 	case strings.HasPrefix(topic, message.RetryPrefix):
 		return // see noteRetries
-	case names.IsDLQTopic(topic), topic == transaction.GivenUpTopic:
+	case names.IsDLQTopic(topic), topic == format.GivenUpTopic:
 		unowned = retire.Dead
 	case len(groups) == 0 && len(c.topics) == 0 && c.svc.meta.Topics.IsSystem(topic):
 		return
@@ -240,7 +240,7 @@ func (c *census) noteUndelivered(ctx context.Context) {
 	if err != nil {
 		c.unknown("transactions", errLoading)
 	}
-	c.noteSpans(transaction.HalfTopic, 0, retire.Transaction, halves)
+	c.noteSpans(format.HalfTopic, 0, retire.Transaction, halves)
 
 	timed, uncounted := c.svc.delay.Timer.Pending()
 	c.noteSpans(message.TopicTimer, 0, retire.Timed, uncounted)

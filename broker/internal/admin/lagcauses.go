@@ -7,8 +7,8 @@ import (
 
 	"rmq/auth"
 	"rmq/broker/internal/rpc"
-	"rmq/internal/holdup"
-	"rmq/internal/quota"
+	"rmq/internal/server/quota"
+	"rmq/internal/wire/holdup"
 	"rmq/remoting/protocol"
 )
 

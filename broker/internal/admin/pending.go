@@ -10,7 +10,7 @@ import (
 
 	"rmq/auth"
 	"rmq/broker/internal/rpc"
-	"rmq/internal/retire"
+	"rmq/internal/wire/retire"
 	"rmq/remoting/protocol"
 )
 

@@ -10,13 +10,13 @@ import (
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/node"
+	"rmq/broker/internal/pop"
 	"rmq/broker/internal/progress"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
-	"rmq/broker/pop"
 	"rmq/engine"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 

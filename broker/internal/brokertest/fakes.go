@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/conf"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/remoting/protocol"
 )
 

@@ -11,9 +11,9 @@ import (
 	"rmq/broker/internal/metrics"
 	"rmq/broker/internal/node"
 	"rmq/engine"
-	"rmq/internal/health"
-	"rmq/internal/memory"
-	"rmq/internal/run"
+	"rmq/internal/base/memory"
+	"rmq/internal/base/run"
+	"rmq/internal/server/health"
 )
 
 // Service is the feature.

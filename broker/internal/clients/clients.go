@@ -9,9 +9,9 @@ import (
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/rpc"
+	"rmq/broker/internal/tablelog"
 	"rmq/broker/internal/tables"
-	"rmq/broker/tablelog"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

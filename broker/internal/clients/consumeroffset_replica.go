@@ -6,8 +6,8 @@ import (
 
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/tables"
-	"rmq/internal/run"
-	"rmq/remoting"
+	"rmq/internal/base/run"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

@@ -11,7 +11,7 @@ import (
 
 	"rmq/broker/internal/brokertest"
 	"rmq/broker/internal/names"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs/vfstest"
 )
 
 // offsetModel is what offsets should be: committed, pulled and pending resets by queue, and what of it was saved.

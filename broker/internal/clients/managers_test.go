@@ -12,8 +12,8 @@ import (
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/stats"
 	"rmq/broker/internal/tables"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/remoting/protocol"
 )
 

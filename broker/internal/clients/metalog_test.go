@@ -12,9 +12,9 @@ import (
 
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/tables"
-	"rmq/internal/run"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/run"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/remoting/protocol"
 )
 

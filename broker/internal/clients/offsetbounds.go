@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"rmq/broker/internal/names"
-	"rmq/internal/evidence"
+	"rmq/internal/disk/evidence"
 )
 
 // A power cut may lose messages that groups have consumed, and so may the promotion of a slave. Consumers that stayed

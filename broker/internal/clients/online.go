@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"rmq/broker/internal/names"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

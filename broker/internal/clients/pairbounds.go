@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"rmq/broker/internal/reject"
+	"rmq/internal/replica/ha"
 	"rmq/replication"
-	"rmq/replication/ha"
 )
 
 // A change of master without a loss adds no bound, but those of an earlier loss still apply. So each master sends its

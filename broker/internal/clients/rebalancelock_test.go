@@ -10,7 +10,7 @@ import (
 
 	"rmq/broker/internal/brokertest"
 	"rmq/engine"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/remoting/protocol"
 )
 

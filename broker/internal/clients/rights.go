@@ -6,7 +6,7 @@ import (
 
 	"rmq/auth"
 	"rmq/broker/internal/rpc"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"rmq/broker/internal/names"
 	"rmq/engine"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

@@ -12,8 +12,8 @@ import (
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/tables"
-	"rmq/internal/clockstep"
-	"rmq/internal/run"
+	"rmq/internal/base/clockstep"
+	"rmq/internal/base/run"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

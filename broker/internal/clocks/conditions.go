@@ -3,8 +3,8 @@ package clocks
 import (
 	"time"
 
-	"rmq/internal/health"
-	"rmq/internal/steady"
+	"rmq/internal/base/steady"
+	"rmq/internal/server/health"
 	"rmq/replication"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"rmq/internal/config"
+	"rmq/internal/base/config"
 )
 
 // reviewAdvertised warns of addresses that the broker hands out and at which others cannot reach it. The broker never dials

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"rmq/auth"
-	"rmq/internal/config"
-	"rmq/internal/reach"
+	"rmq/internal/base/config"
+	"rmq/internal/server/reach"
 )
 
 // reviewAudience notes the keys by which the user has offered this broker to every network.

@@ -14,9 +14,9 @@ import (
 
 	"rmq/auth"
 	"rmq/engine"
-	"rmq/internal/config"
-	"rmq/internal/daemon"
-	"rmq/internal/memory"
+	"rmq/internal/base/config"
+	"rmq/internal/base/memory"
+	"rmq/internal/server/daemon"
 )
 
 // Config holds the settings of a broker.conf. Names in the tags are the Java property names. A Config that

@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"strings"
 
-	"rmq/internal/config"
+	"rmq/internal/base/config"
 )
 
 // aliases are former names of keys, and common misspellings. Ignoring them would change the broker's guarantees.

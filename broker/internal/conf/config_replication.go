@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"rmq/internal/config"
+	"rmq/internal/base/config"
 	"rmq/replication"
 	"rmq/replication/modes"
 )

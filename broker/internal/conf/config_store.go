@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"rmq/internal/host"
-	"rmq/internal/vfs"
+	"rmq/internal/base/host"
+	"rmq/internal/base/vfs"
 )
 
 // NodeName names this node in messages.

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
-	"rmq/internal/config"
+	"rmq/internal/base/config"
 )
 
 // onHost loads text as if on a host of known name and address, with env set.

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"rmq/internal/config"
-	"rmq/internal/objectstore"
+	"rmq/internal/base/config"
+	"rmq/internal/disk/objectstore"
 )
 
 // TierDisabled is the tieredStorageLevel of a store that goes on without its bucket.

@@ -4,7 +4,7 @@ import (
 	"runtime"
 	"time"
 
-	"rmq/internal/daemon"
+	"rmq/internal/server/daemon"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

@@ -5,7 +5,7 @@ import (
 	"net"
 	"strconv"
 
-	"rmq/internal/config"
+	"rmq/internal/base/config"
 )
 
 const (

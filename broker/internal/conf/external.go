@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"rmq/auth"
-	"rmq/internal/config"
+	"rmq/internal/base/config"
 )
 
 // thisHost is the entry of directClientsFrom for the programs on the broker's host.

@@ -3,7 +3,7 @@ package conf
 import (
 	"slices"
 
-	"rmq/internal/config"
+	"rmq/internal/base/config"
 )
 
 // reviewImplied completes the keys that allow a loss which Apache's defaults allow. A user who has written Apache's own key for

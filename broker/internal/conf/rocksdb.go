@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"rmq/broker/internal/names"
-	"rmq/broker/timer"
+	"rmq/broker/internal/timer"
 	"rmq/engine/storetool"
-	"rmq/internal/config"
-	"rmq/internal/vfs"
+	"rmq/internal/base/config"
+	"rmq/internal/base/vfs"
 	"rmq/message"
 )
 

@@ -1,6 +1,6 @@
 package conf
 
-import "rmq/internal/config"
+import "rmq/internal/base/config"
 
 // rules documents the checks of single keys that [Config.review] makes beyond their tags.
 func rules() map[string]config.Rule {

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"rmq/auth"
-	"rmq/internal/certs"
-	"rmq/internal/config"
-	"rmq/internal/daemon"
+	"rmq/internal/base/config"
+	"rmq/internal/server/certs"
+	"rmq/internal/server/daemon"
 )
 
 // reviewTLS checks the TLS keys of outgoing connections. Unless useTLS is set, they use TLS if this broker enforces it.

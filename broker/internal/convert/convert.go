@@ -17,15 +17,15 @@ import (
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/storage"
+	"rmq/broker/internal/tablelog"
 	"rmq/broker/internal/tables"
-	"rmq/broker/tablelog"
 	"rmq/engine"
 	"rmq/engine/storetool"
-	"rmq/internal/evidence"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/evidence"
+	"rmq/internal/replica/raftlog"
 	"rmq/message"
 	"rmq/replication"
-	"rmq/replication/raftlog"
 )
 
 // ConvertOptions name the two ends of a conversion.

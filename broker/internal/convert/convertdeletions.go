@@ -2,7 +2,7 @@ package convert
 
 import (
 	"rmq/broker/internal/metadata"
-	"rmq/broker/tablelog"
+	"rmq/broker/internal/tablelog"
 	"rmq/engine"
 	"rmq/remoting/protocol"
 )

@@ -13,10 +13,10 @@ import (
 	"rmq/broker/internal/delay"
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/names"
+	"rmq/broker/internal/tablelog"
 	"rmq/broker/internal/tables"
-	"rmq/broker/tablelog"
-	"rmq/broker/timer"
-	"rmq/internal/vfs"
+	"rmq/broker/internal/timer"
+	"rmq/internal/base/vfs"
 	"rmq/message"
 )
 

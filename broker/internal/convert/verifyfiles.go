@@ -10,13 +10,13 @@ import (
 	"strings"
 
 	"rmq/broker/internal/clients"
+	"rmq/broker/internal/lite"
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/tables"
-	"rmq/broker/lite"
 	"rmq/engine/storetool"
-	"rmq/internal/vfs"
-	"rmq/replication/ha"
-	"rmq/replication/raftlog"
+	"rmq/internal/base/vfs"
+	"rmq/internal/replica/ha"
+	"rmq/internal/replica/raftlog"
 )
 
 // VerifyFiles implements [broker.VerifyFiles]. specs are the tables that a broker has.

@@ -14,7 +14,7 @@ import (
 	"rmq/broker/internal/rpc"
 	"rmq/broker/internal/stats"
 	"rmq/broker/internal/tables"
-	"rmq/broker/timer"
+	"rmq/broker/internal/timer"
 	"rmq/engine"
 	"rmq/message"
 	"rmq/remoting/protocol"

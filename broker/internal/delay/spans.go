@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"rmq/engine"
-	"rmq/internal/evidence"
+	"rmq/internal/disk/evidence"
 	"rmq/message"
 )
 

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"rmq/engine"
-	"rmq/internal/clockstep"
+	"rmq/internal/base/clockstep"
 	"rmq/message"
 )
 

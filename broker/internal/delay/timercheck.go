@@ -11,7 +11,7 @@ import (
 
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/tables"
-	"rmq/broker/timer"
+	"rmq/broker/internal/timer"
 )
 
 // loadCheckpoint gives s the progress that Apache's broker has left in timercheck, if it has used this store last.

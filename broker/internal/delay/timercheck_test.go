@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/delay"
-	"rmq/broker/timer"
+	"rmq/broker/internal/timer"
 )
 
 // Proves that a corrupt timercheck is told from one that Apache's broker has continued.

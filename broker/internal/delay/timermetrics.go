@@ -5,7 +5,7 @@ import (
 
 	"rmq/broker/internal/metrics"
 	"rmq/broker/internal/stats"
-	"rmq/broker/timer"
+	"rmq/broker/internal/timer"
 	"rmq/message"
 )
 

@@ -6,8 +6,8 @@ import (
 
 	"rmq/broker/internal/metrics"
 	"rmq/broker/internal/rpc"
-	"rmq/internal/health"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
+	"rmq/internal/server/health"
 	"rmq/replication"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"rmq/auth"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 )
 
 // maxPollMillis bounds the wait of any request, in milliseconds.

@@ -11,7 +11,7 @@ import (
 	"rmq/broker/internal/shardmap"
 	"rmq/broker/internal/stats"
 	"rmq/broker/internal/tables"
-	"rmq/internal/memory"
+	"rmq/internal/base/memory"
 	"rmq/remoting/protocol"
 )
 

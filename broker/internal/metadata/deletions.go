@@ -12,7 +12,7 @@ import (
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/tables"
 	"rmq/engine"
-	"rmq/internal/evidence"
+	"rmq/internal/disk/evidence"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

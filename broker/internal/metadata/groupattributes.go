@@ -7,7 +7,7 @@ import (
 
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/reject"
-	"rmq/internal/quota"
+	"rmq/internal/server/quota"
 	"rmq/remoting/protocol"
 )
 

@@ -9,7 +9,7 @@ import (
 	"rmq/auth"
 	"rmq/broker/internal/metrics"
 	"rmq/broker/internal/rpc"
-	"rmq/internal/quota"
+	"rmq/internal/server/quota"
 	"rmq/remoting/protocol"
 )
 

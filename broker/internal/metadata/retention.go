@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"rmq/engine"
-	"rmq/internal/evidence"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
+	"rmq/internal/disk/evidence"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"rmq/broker/internal/names"
-	"rmq/internal/health"
+	"rmq/internal/server/health"
 	"rmq/remoting/protocol"
 )
 

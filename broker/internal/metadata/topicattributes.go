@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"rmq/internal/quota"
+	"rmq/internal/server/quota"
 	"rmq/remoting/protocol"
 )
 

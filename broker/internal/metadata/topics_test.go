@@ -11,8 +11,8 @@ import (
 	"rmq/broker/internal/brokertest"
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/tables"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/remoting/protocol"
 )
 

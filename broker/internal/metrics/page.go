@@ -21,8 +21,8 @@ import (
 	"google.golang.org/protobuf/encoding/protodelim"
 	"google.golang.org/protobuf/proto"
 
-	"rmq/internal/memory"
-	"rmq/internal/run"
+	"rmq/internal/base/memory"
+	"rmq/internal/base/run"
 )
 
 // Page serves scrapes. A registry would hold all series as objects, which takes hundreds of bytes for each. The series of one

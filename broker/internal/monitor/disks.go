@@ -8,7 +8,7 @@ import (
 
 	"rmq/broker/internal/node"
 	"rmq/engine"
-	"rmq/internal/health"
+	"rmq/internal/server/health"
 )
 
 func (svc *Service) storeFailure() []health.Condition {

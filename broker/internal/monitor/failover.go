@@ -3,8 +3,8 @@ package monitor
 import (
 	"rmq/broker/internal/conf"
 	"rmq/broker/internal/metrics"
-	"rmq/internal/health"
-	"rmq/internal/witness"
+	"rmq/internal/server/health"
+	"rmq/internal/server/witness"
 	"rmq/replication"
 )
 

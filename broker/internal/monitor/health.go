@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"rmq/broker/internal/rpc"
-	"rmq/internal/health"
+	"rmq/internal/server/health"
 	"rmq/remoting/protocol"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
-	"rmq/internal/health"
+	"rmq/internal/server/health"
 	"rmq/replication"
 )
 

@@ -12,8 +12,8 @@ import (
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/stats"
-	"rmq/internal/certs"
-	"rmq/internal/health"
+	"rmq/internal/server/certs"
+	"rmq/internal/server/health"
 	"rmq/replication"
 )
 

@@ -17,8 +17,8 @@ import (
 	"rmq/broker/internal/slave"
 	"rmq/broker/internal/stats"
 	"rmq/broker/internal/storage"
-	"rmq/internal/health"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
+	"rmq/internal/server/health"
 	"rmq/remoting/protocol"
 )
 

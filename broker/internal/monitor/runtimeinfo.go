@@ -11,7 +11,7 @@ import (
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
 	"rmq/broker/internal/stats"
-	"rmq/internal/version"
+	"rmq/internal/base/version"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

@@ -8,8 +8,9 @@ import (
 
 	"rmq/auth"
 	"rmq/broker/internal/reject"
-	"rmq/broker/tablelog"
-	"rmq/broker/transaction"
+	"rmq/broker/internal/tablelog"
+	"rmq/broker/internal/transaction"
+	"rmq/internal/disk/format"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -21,9 +22,9 @@ const (
 	TopicSelfTest     = "SELF_TEST_TOPIC"
 	TopicBenchmark    = "BenchmarkTest"
 	TopicOffsetMoved  = "OFFSET_MOVED_EVENT"
-	TopicTransHalf    = transaction.HalfTopic
+	TopicTransHalf    = format.HalfTopic
 	TopicTransOp      = transaction.OpTopic
-	TopicTransMaxTime = transaction.GivenUpTopic
+	TopicTransMaxTime = format.GivenUpTopic
 	topicTrace        = "RMQ_SYS_TRACE_TOPIC"
 	topicCheckpoint   = "CHECKPOINT_TOPIC"
 

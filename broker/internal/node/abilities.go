@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"rmq/engine"
-	"rmq/internal/witness"
+	"rmq/internal/replica/ha"
+	"rmq/internal/server/witness"
 	"rmq/message"
 	"rmq/replication"
-	"rmq/replication/ha"
 )
 
 // abilities is what a store can do beyond [Store]. That interface is released and cannot grow, so they are looked up

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"rmq/engine"
-	"rmq/internal/evidence"
-	"rmq/internal/run"
-	"rmq/internal/vfs"
+	"rmq/internal/base/run"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/evidence"
 	"rmq/message"
 	"rmq/replication"
 )

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // Proves that I/O errors make no reader skip a message, however long they last.

@@ -2,7 +2,7 @@ package node
 
 import (
 	"rmq/broker/internal/names"
-	"rmq/internal/clockstep"
+	"rmq/internal/base/clockstep"
 	"rmq/message"
 )
 

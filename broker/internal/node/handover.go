@@ -3,7 +3,7 @@ package node
 import (
 	"time"
 
-	"rmq/replication/ha"
+	"rmq/internal/replica/ha"
 )
 
 // HoldSends makes new sends wait for the next leader, until ResumeSends or the next stage. The log would reject them during

@@ -8,10 +8,10 @@ import (
 
 	"rmq/broker/internal/reject"
 	"rmq/engine"
-	"rmq/engine/format"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/format"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 

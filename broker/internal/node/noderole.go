@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"rmq/broker/internal/reject"
-	"rmq/internal/run"
-	"rmq/internal/sendtime"
+	"rmq/internal/base/run"
+	"rmq/internal/disk/sendtime"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 	"rmq/replication/modes"

@@ -3,8 +3,8 @@ package node
 import (
 	"iter"
 
-	"rmq/internal/memory"
-	"rmq/remoting"
+	"rmq/internal/base/memory"
+	"rmq/internal/wire/remoting"
 )
 
 // Queued is the place of a message.

@@ -6,8 +6,8 @@ import (
 	"path"
 	"sync"
 
-	"rmq/internal/memory"
-	"rmq/internal/vfs"
+	"rmq/internal/base/memory"
+	"rmq/internal/base/vfs"
 )
 
 // A spool takes at most maxSpool bytes and a hundredth of the disk, whose use decides about retention.

@@ -9,7 +9,7 @@ import (
 
 	"rmq/broker/internal/reject"
 	"rmq/engine"
-	"rmq/engine/format"
+	"rmq/internal/disk/format"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

@@ -3,7 +3,7 @@ package node
 import (
 	"context"
 
-	"rmq/broker/tier"
+	"rmq/broker/internal/tier"
 )
 
 // Tier is the bucket of a node, see package tier. Only Compare waits for it; the reads of [Node.Store] may.

@@ -6,7 +6,7 @@ import (
 
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/resend"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/remoting/protocol"
 )
 

@@ -13,8 +13,8 @@ import (
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/resend"
 	"rmq/broker/internal/rpc"
-	"rmq/internal/run"
-	"rmq/remoting"
+	"rmq/internal/base/run"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

@@ -13,7 +13,7 @@ import (
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
-	"rmq/internal/clockstep"
+	"rmq/internal/base/clockstep"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

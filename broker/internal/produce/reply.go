@@ -12,8 +12,8 @@ import (
 	"rmq/broker/internal/conf"
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 

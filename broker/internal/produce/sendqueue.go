@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"strconv"
 
+	"rmq/broker/internal/lite"
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
-	"rmq/broker/lite"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

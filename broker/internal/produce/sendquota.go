@@ -6,7 +6,7 @@ import (
 
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/reject"
-	"rmq/internal/quota"
+	"rmq/internal/server/quota"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

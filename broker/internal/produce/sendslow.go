@@ -11,7 +11,7 @@ import (
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
-	"rmq/internal/memory"
+	"rmq/internal/base/memory"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

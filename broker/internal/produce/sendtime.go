@@ -8,7 +8,7 @@ import (
 
 	"rmq/broker/internal/metrics"
 	"rmq/broker/internal/rpc"
-	"rmq/internal/sendtime"
+	"rmq/internal/disk/sendtime"
 	"rmq/remoting/protocol"
 )
 

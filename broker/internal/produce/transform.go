@@ -6,7 +6,7 @@ import (
 
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
-	"rmq/internal/clockstep"
+	"rmq/internal/base/clockstep"
 	"rmq/message"
 )
 

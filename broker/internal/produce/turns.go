@@ -10,8 +10,8 @@ import (
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
 	"rmq/engine"
-	"rmq/internal/background"
-	"rmq/internal/sendtime"
+	"rmq/internal/base/background"
+	"rmq/internal/disk/sendtime"
 	"rmq/remoting/protocol"
 )
 

@@ -4,7 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"rmq/broker/internal/metrics"
-	"rmq/broker/transaction"
+	"rmq/broker/internal/transaction"
 )
 
 // Transactions.

@@ -1,8 +1,8 @@
 package progress
 
 import (
-	"rmq/broker/lite"
-	"rmq/broker/pop"
+	"rmq/broker/internal/lite"
+	"rmq/broker/internal/pop"
 	"rmq/remoting/protocol"
 )
 

@@ -8,9 +8,9 @@ import (
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/node"
+	"rmq/broker/internal/pop"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
-	"rmq/broker/pop"
 	"rmq/engine"
 	"rmq/remoting/protocol"
 )

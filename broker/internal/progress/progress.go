@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"rmq/broker/internal/clients"
+	"rmq/broker/internal/lite"
 	"rmq/broker/internal/receive"
-	"rmq/broker/lite"
 	"rmq/engine"
 	"rmq/message"
 	"rmq/remoting/protocol"

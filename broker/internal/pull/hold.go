@@ -7,9 +7,9 @@ import (
 
 	"rmq/broker/internal/longpoll"
 	"rmq/engine"
-	"rmq/internal/background"
-	"rmq/internal/memory"
-	"rmq/internal/quota"
+	"rmq/internal/base/background"
+	"rmq/internal/base/memory"
+	"rmq/internal/server/quota"
 	"rmq/remoting/protocol"
 )
 

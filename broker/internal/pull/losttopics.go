@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 
 	"rmq/broker/internal/names"
-	"rmq/internal/evidence"
+	"rmq/internal/disk/evidence"
 )
 
 // A loss at the end of the log may take a whole topic, which the next message creates again, perhaps much later. A consumer that

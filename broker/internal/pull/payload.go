@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"rmq/engine"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 )
 
 // Gather fills op.ranges with the records, in as few ranges as possible, and returns their size in bytes.

@@ -10,7 +10,7 @@ import (
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/rpc"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

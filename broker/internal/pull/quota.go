@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"rmq/broker/internal/longpoll"
-	"rmq/internal/quota"
+	"rmq/internal/server/quota"
 	"rmq/remoting/protocol"
 )
 

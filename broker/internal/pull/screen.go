@@ -8,7 +8,7 @@ import (
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/reject"
 	"rmq/engine"
-	"rmq/internal/withheld"
+	"rmq/internal/wire/withheld"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

@@ -7,7 +7,7 @@ import (
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
 	"rmq/engine"
-	"rmq/filter"
+	"rmq/internal/wire/filter"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

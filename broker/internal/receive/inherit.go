@@ -13,10 +13,10 @@ import (
 
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/node"
+	"rmq/broker/internal/pop"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/revive"
-	"rmq/broker/pop"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/message"
 )
 

@@ -9,15 +9,16 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/broker/internal/lite"
 	"rmq/broker/internal/node"
+	"rmq/broker/internal/pop"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/tables"
-	"rmq/broker/lite"
-	"rmq/broker/pop"
 	"rmq/engine"
-	"rmq/internal/memory"
-	"rmq/internal/run"
-	"rmq/internal/topicdirs"
+	"rmq/internal/base/memory"
+	"rmq/internal/base/run"
+	"rmq/internal/disk/format"
+	"rmq/internal/disk/topicdirs"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -167,7 +168,7 @@ func (s *liteTopics) match() {
 func (s *liteTopics) start(topic string) *liteParent {
 	svc := s.svc
 	svc.Store.Watch(topic, lite.Queue)
-	svc.Store.Watch(topic, lite.ExpiryQueue)
+	svc.Store.Watch(topic, format.ExpiryQueue)
 	x := lite.Open(lite.Options{
 		Store:  svc.Sound(),
 		Topic:  topic,
@@ -197,7 +198,7 @@ func (s *liteTopics) stop(topic string, p *liteParent, end func() error) {
 	p.group.Cancel()
 	_ = p.group.Wait() // Run logs its errors and goes on
 	s.svc.Store.Unwatch(topic, lite.Queue)
-	s.svc.Store.Unwatch(topic, lite.ExpiryQueue)
+	s.svc.Store.Unwatch(topic, format.ExpiryQueue)
 	if err := end(); err != nil {
 		s.svc.Log.Warn("the index of lite topics was not closed: the next start reads more of the log",
 			"topic", topic, "err", err)
@@ -242,7 +243,7 @@ func (s *liteTopics) AppendExpiry(topic string, body []byte) {
 	}
 	d := node.Draft{Message: message.Message{
 		Topic:         topic,
-		QueueID:       lite.ExpiryQueue,
+		QueueID:       format.ExpiryQueue,
 		Body:          body,
 		V2:            len(topic) > message.MaxTopicBytesV1,
 		BornTimestamp: svc.Clock().UnixMilli(),

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"rmq/broker/internal/clients"
+	"rmq/broker/internal/lite"
 	"rmq/broker/internal/metadata"
+	"rmq/broker/internal/pop"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
-	"rmq/broker/lite"
-	"rmq/broker/pop"
 	"rmq/remoting/protocol"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"rmq/broker/lite"
+	"rmq/broker/internal/lite"
 	"rmq/remoting/protocol"
 )
 

@@ -3,9 +3,9 @@ package receive
 import (
 	"cmp"
 
+	"rmq/broker/internal/lite"
+	"rmq/broker/internal/pop"
 	"rmq/broker/internal/reject"
-	"rmq/broker/lite"
-	"rmq/broker/pop"
 	"rmq/remoting/protocol"
 )
 

@@ -6,14 +6,14 @@ import (
 	"strings"
 	"time"
 
+	"rmq/broker/internal/lite"
 	"rmq/broker/internal/node"
+	"rmq/broker/internal/pop"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
-	"rmq/broker/lite"
-	"rmq/broker/pop"
-	"rmq/internal/evidence"
+	"rmq/internal/disk/evidence"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 

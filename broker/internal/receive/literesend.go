@@ -1,10 +1,10 @@
 package receive
 
 import (
+	"rmq/broker/internal/lite"
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
-	"rmq/broker/lite"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

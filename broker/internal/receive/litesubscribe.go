@@ -8,14 +8,14 @@ import (
 	"strings"
 	"time"
 
+	"rmq/broker/internal/lite"
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
-	"rmq/broker/lite"
 	"rmq/engine"
-	"rmq/internal/memory"
+	"rmq/internal/base/memory"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 

@@ -8,13 +8,13 @@ import (
 	"strings"
 
 	"rmq/broker/internal/node"
+	"rmq/broker/internal/pop"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
 	"rmq/broker/internal/tables"
-	"rmq/broker/pop"
 	"rmq/engine"
+	"rmq/internal/replica/ha"
 	"rmq/remoting/protocol"
-	"rmq/replication/ha"
 )
 
 // errTaken answers a receipt for a message that the client no longer has.

@@ -4,7 +4,7 @@ import (
 	"iter"
 	"math/bits"
 
-	"rmq/broker/pop"
+	"rmq/broker/internal/pop"
 	"rmq/remoting/protocol"
 )
 

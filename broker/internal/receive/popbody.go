@@ -2,8 +2,8 @@ package receive
 
 import (
 	"rmq/engine"
-	"rmq/internal/borrow"
-	"rmq/remoting"
+	"rmq/internal/base/borrow"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"rmq/broker/pop"
-	"rmq/internal/evidence"
+	"rmq/broker/internal/pop"
+	"rmq/internal/disk/evidence"
 	"rmq/message"
 )
 

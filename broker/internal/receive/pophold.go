@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"rmq/broker/internal/longpoll"
+	"rmq/broker/internal/pop"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
-	"rmq/broker/pop"
 	"rmq/engine"
-	"rmq/internal/memory"
+	"rmq/internal/base/memory"
 	"rmq/remoting/protocol"
 )
 

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 
 	"rmq/broker/internal/reject"
-	"rmq/internal/memory"
-	"rmq/internal/run"
+	"rmq/internal/base/memory"
+	"rmq/internal/base/run"
 	"rmq/remoting/protocol"
 )
 

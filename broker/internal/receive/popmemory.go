@@ -2,10 +2,10 @@ package receive
 
 import (
 	"rmq/broker/internal/node"
+	"rmq/broker/internal/pop"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
-	"rmq/broker/pop"
-	"rmq/internal/memory"
+	"rmq/internal/base/memory"
 	"rmq/remoting/protocol"
 )
 

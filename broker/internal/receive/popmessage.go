@@ -11,17 +11,17 @@ import (
 
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/longpoll"
+	"rmq/broker/internal/pop"
 	"rmq/broker/internal/pull"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
-	"rmq/broker/pop"
 	"rmq/engine"
-	"rmq/internal/background"
-	"rmq/internal/evidence"
-	"rmq/internal/memory"
-	"rmq/internal/quota"
+	"rmq/internal/base/background"
+	"rmq/internal/base/memory"
+	"rmq/internal/disk/evidence"
+	"rmq/internal/server/quota"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 

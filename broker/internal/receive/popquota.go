@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"rmq/broker/internal/reject"
-	"rmq/internal/quota"
+	"rmq/internal/server/quota"
 	"rmq/remoting/protocol"
 )
 

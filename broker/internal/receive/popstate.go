@@ -6,13 +6,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/broker/internal/pop"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
+	"rmq/broker/internal/tablelog"
 	"rmq/broker/internal/tables"
-	"rmq/broker/pop"
-	"rmq/broker/tablelog"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 

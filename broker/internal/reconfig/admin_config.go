@@ -6,7 +6,7 @@ import (
 
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
-	"rmq/internal/config"
+	"rmq/internal/base/config"
 	"rmq/remoting/protocol"
 )
 

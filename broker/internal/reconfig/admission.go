@@ -11,9 +11,9 @@ import (
 
 	"rmq/auth"
 	"rmq/broker/internal/names"
-	"rmq/internal/config"
-	"rmq/internal/health"
-	"rmq/internal/run"
+	"rmq/internal/base/config"
+	"rmq/internal/base/run"
+	"rmq/internal/server/health"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

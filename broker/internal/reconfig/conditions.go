@@ -2,7 +2,7 @@ package reconfig
 
 import (
 	"rmq/broker/internal/names"
-	"rmq/internal/health"
+	"rmq/internal/server/health"
 )
 
 // Conditions implements [feature.Feature]. A difference alone makes no node unready: a rolling change makes the files of

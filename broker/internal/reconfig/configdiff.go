@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"rmq/internal/config"
+	"rmq/internal/base/config"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

@@ -12,8 +12,8 @@ import (
 	"rmq/broker/internal/conf"
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/tables"
-	"rmq/internal/config"
-	"rmq/internal/vfs"
+	"rmq/internal/base/config"
+	"rmq/internal/base/vfs"
 )
 
 // The configuration file may belong to an OS package, and a container has none that can be written. Changes at run

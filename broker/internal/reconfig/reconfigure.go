@@ -16,10 +16,10 @@ import (
 	"rmq/broker/internal/register"
 	"rmq/broker/internal/rpc"
 	"rmq/broker/internal/tables"
-	"rmq/internal/bakfile"
-	"rmq/internal/config"
-	"rmq/internal/run"
-	"rmq/remoting"
+	"rmq/internal/base/config"
+	"rmq/internal/base/run"
+	"rmq/internal/disk/bakfile"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

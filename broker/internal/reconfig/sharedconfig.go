@@ -15,8 +15,8 @@ import (
 	"rmq/broker/internal/conf"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
-	"rmq/internal/config"
-	"rmq/internal/run"
+	"rmq/internal/base/config"
+	"rmq/internal/base/run"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

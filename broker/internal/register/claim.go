@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"rmq/broker/internal/conf"
+	"rmq/internal/replica/ha"
 	"rmq/remoting/protocol"
 	"rmq/replication"
-	"rmq/replication/ha"
 )
 
 // claim describes a node that uses a broker name.

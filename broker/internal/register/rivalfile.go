@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 	"rmq/replication"
 )
 

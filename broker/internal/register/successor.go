@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"rmq/internal/run"
-	"rmq/remoting"
+	"rmq/internal/base/run"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

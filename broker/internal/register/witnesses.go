@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"rmq/internal/host"
-	"rmq/internal/witness"
-	"rmq/remoting"
+	"rmq/internal/base/host"
+	"rmq/internal/server/witness"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

@@ -7,8 +7,8 @@ import (
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
-	"rmq/internal/retire"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
+	"rmq/internal/wire/retire"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

@@ -7,7 +7,7 @@ import (
 	"log/slog"
 
 	"rmq/engine"
-	"rmq/internal/memory"
+	"rmq/internal/base/memory"
 	"rmq/message"
 	"rmq/remoting/protocol"
 	"rmq/replication"

@@ -14,16 +14,16 @@ import (
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/conf"
 	"rmq/broker/internal/storage"
+	"rmq/broker/internal/tablelog"
 	"rmq/broker/internal/tables"
+	"rmq/broker/internal/tier"
 	"rmq/broker/internal/tiering"
-	"rmq/broker/tablelog"
-	"rmq/broker/tier"
 	"rmq/engine"
 	"rmq/engine/storetool"
-	"rmq/internal/objectstore"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/objectstore"
+	"rmq/internal/replica/raftlog"
 	"rmq/replication"
-	"rmq/replication/raftlog"
 )
 
 // Options name a broker's part of a bucket.

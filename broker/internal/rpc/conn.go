@@ -8,8 +8,8 @@ import (
 	"rmq/auth"
 	"rmq/broker/internal/conf"
 	"rmq/broker/internal/reject"
-	"rmq/internal/memory"
-	"rmq/remoting"
+	"rmq/internal/base/memory"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

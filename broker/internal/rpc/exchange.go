@@ -5,7 +5,7 @@ import (
 
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/stats"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"rmq/broker/internal/conf"
 	"rmq/broker/internal/node"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 )
 
 // Family is a kind of requests that share one bounded queue and its workers (the thread pools of

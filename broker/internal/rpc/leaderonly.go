@@ -7,8 +7,8 @@ import (
 
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
-	"rmq/internal/run"
-	"rmq/remoting"
+	"rmq/internal/base/run"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

@@ -10,7 +10,7 @@ import (
 	"rmq/auth"
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

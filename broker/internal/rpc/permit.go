@@ -1,7 +1,7 @@
 package rpc
 
 import (
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

@@ -11,7 +11,7 @@ import (
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
-	"rmq/internal/health"
+	"rmq/internal/server/health"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

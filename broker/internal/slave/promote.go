@@ -8,11 +8,11 @@ import (
 
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
-	"rmq/internal/run"
-	"rmq/internal/witness"
+	"rmq/internal/base/run"
+	"rmq/internal/replica/ha"
+	"rmq/internal/server/witness"
 	"rmq/remoting/protocol"
 	"rmq/replication"
-	"rmq/replication/ha"
 )
 
 // maxPromoteWait bounds the deadline that a tool names.

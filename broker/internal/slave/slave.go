@@ -12,7 +12,7 @@ import (
 	"rmq/broker/internal/register"
 	"rmq/broker/internal/rpc"
 	"rmq/broker/internal/tables"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

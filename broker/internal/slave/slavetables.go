@@ -13,9 +13,9 @@ import (
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/receive"
 	"rmq/broker/internal/tables"
-	"rmq/internal/config"
-	"rmq/internal/run"
-	"rmq/remoting"
+	"rmq/internal/base/config"
+	"rmq/internal/base/run"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

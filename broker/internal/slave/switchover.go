@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"rmq/broker/internal/reject"
-	"rmq/internal/health"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
+	"rmq/internal/server/health"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"rmq/broker/internal/node"
-	"rmq/internal/health"
+	"rmq/internal/server/health"
 	"rmq/remoting/protocol"
 )
 

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"rmq/broker/internal/conf"
-	"rmq/engine/format"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/format"
 )
 
 // checkLogPath refuses a storePathCommitLog that does not have the log of the store. A start there would take the

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"rmq/internal/config"
+	"rmq/internal/base/config"
 )
 
 // hostNet has the facts about this host's network that memberAddress needs.

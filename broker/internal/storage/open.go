@@ -17,13 +17,13 @@ import (
 	"rmq/broker/internal/node"
 	"rmq/engine"
 	"rmq/engine/storetool"
-	"rmq/internal/config"
-	"rmq/internal/host"
-	"rmq/internal/vfs"
+	"rmq/internal/base/config"
+	"rmq/internal/base/host"
+	"rmq/internal/base/vfs"
+	"rmq/internal/replica/ha"
+	"rmq/internal/replica/raftlog"
 	"rmq/remoting/protocol"
 	"rmq/replication"
-	"rmq/replication/ha"
-	"rmq/replication/raftlog"
 )
 
 // StoreKindError reports a directory that contains another kind of store than the configured one. Nothing in the

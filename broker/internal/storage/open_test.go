@@ -9,11 +9,11 @@ import (
 
 	"rmq/broker/internal/conf"
 	"rmq/engine"
-	"rmq/internal/config"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/config"
+	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/replica/ha"
+	"rmq/internal/replica/raftlog"
 	"rmq/replication"
-	"rmq/replication/ha"
-	"rmq/replication/raftlog"
 )
 
 // load reads the lines of a broker.conf.

@@ -9,8 +9,8 @@ import (
 	"rmq/broker/internal/conf"
 	"rmq/broker/internal/node"
 	"rmq/engine"
-	"rmq/internal/reach"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
+	"rmq/internal/server/reach"
 	"rmq/replication"
 )
 

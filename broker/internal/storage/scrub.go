@@ -10,7 +10,7 @@ import (
 	"rmq/broker/internal/metrics"
 	"rmq/broker/internal/rpc"
 	"rmq/engine"
-	"rmq/internal/evidence"
+	"rmq/internal/disk/evidence"
 	"rmq/remoting/protocol"
 )
 

@@ -16,15 +16,15 @@ import (
 	"rmq/broker/internal/tables"
 	"rmq/broker/internal/tiering"
 	"rmq/engine"
-	"rmq/internal/health"
-	"rmq/internal/host"
-	"rmq/internal/run"
-	"rmq/internal/sendtime/storeevents"
-	"rmq/internal/vfs"
-	"rmq/internal/witness"
+	"rmq/internal/base/host"
+	"rmq/internal/base/run"
+	"rmq/internal/base/vfs"
+	"rmq/internal/replica/ha"
+	"rmq/internal/server/health"
+	"rmq/internal/server/witness"
+	"rmq/internal/storeevents"
 	"rmq/remoting/protocol"
 	"rmq/replication"
-	"rmq/replication/ha"
 )
 
 // Options say how a store is opened, and where its events go. See [broker.Options] for the first three.

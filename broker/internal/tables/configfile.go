@@ -7,7 +7,7 @@ import (
 	"io/fs"
 	"log/slog"
 
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // ConfigFile is a file below config, as it was read.

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 	"rmq/remoting/protocol"
 )
 

@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"rmq/broker/internal/names"
-	"rmq/internal/bakfile"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/bakfile"
 )
 
 // MetaLog stores the state of a broker except its messages: topics, groups, consumer offsets, the progress of delays.

@@ -10,8 +10,8 @@ import (
 	"sync"
 
 	"rmq/broker/internal/names"
-	"rmq/internal/bakfile"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/bakfile"
 )
 
 // OwnFiles keeps the files below config that are no copies of a table in the log. Each has a checksum, and the copy

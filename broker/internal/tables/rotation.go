@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 
-	"rmq/broker/tablelog"
+	"rmq/broker/internal/tablelog"
 )
 
 // The node secret changes with a restart, so a node seals a secret table again when it begins to lead. A node that

@@ -6,7 +6,7 @@ import (
 	"hash/crc32"
 	"sync"
 
-	"rmq/broker/tablelog"
+	"rmq/broker/internal/tablelog"
 )
 
 // tableCopy is the state of a table's file.

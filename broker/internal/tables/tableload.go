@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"rmq/broker/internal/node"
-	"rmq/broker/tablelog"
+	"rmq/broker/internal/tablelog"
 	"rmq/engine"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 	"rmq/replication"
 )
 

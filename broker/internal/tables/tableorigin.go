@@ -8,7 +8,7 @@ import (
 	"hash/crc32"
 	"regexp"
 
-	"rmq/broker/tablelog"
+	"rmq/broker/internal/tablelog"
 	"rmq/remoting/protocol"
 )
 

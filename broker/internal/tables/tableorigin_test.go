@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/tablelog"
+	"rmq/broker/internal/tablelog"
 )
 
 // Proves that no flipped bit and no truncation lets a file pass, neither as ours with another content nor as another

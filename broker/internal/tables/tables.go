@@ -10,9 +10,9 @@ import (
 
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
-	"rmq/broker/tablelog"
+	"rmq/broker/internal/tablelog"
 	"rmq/engine"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 )
 
 // Log keeps the tables of a broker in its log, see package tablelog. So the other nodes get them, and after a

@@ -11,7 +11,7 @@ import (
 	"rmq/broker/internal/conf"
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/node"
-	"rmq/broker/tier"
+	"rmq/broker/internal/tier"
 	"rmq/engine"
 	"rmq/message"
 )

@@ -7,7 +7,7 @@ import (
 	"rmq/auth"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
-	"rmq/broker/tier"
+	"rmq/broker/internal/tier"
 	"rmq/remoting/protocol"
 )
 

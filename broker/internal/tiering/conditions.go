@@ -3,7 +3,7 @@ package tiering
 import (
 	"time"
 
-	"rmq/internal/health"
+	"rmq/internal/server/health"
 )
 
 const (

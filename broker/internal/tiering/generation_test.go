@@ -5,8 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/replica/ha"
 	"rmq/replication"
-	"rmq/replication/ha"
 )
 
 // Proves that only generations without a record count as skipped.

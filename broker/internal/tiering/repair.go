@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"rmq/broker/tier"
+	"rmq/broker/internal/tier"
 )
 
 // filedManifest returns the manifest in the table's file, or nil. The log has the true one, but recovery and scrubber

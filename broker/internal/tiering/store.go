@@ -2,9 +2,9 @@ package tiering
 
 import (
 	"rmq/broker/internal/node"
-	"rmq/broker/tier"
+	"rmq/broker/internal/tier"
 	"rmq/engine"
-	"rmq/engine/format"
+	"rmq/internal/disk/format"
 )
 
 // store is a [node.Store] whose reads reach into the bucket.

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/node"
-	"rmq/broker/tier"
+	"rmq/broker/internal/tier"
 )
 
 type lateStore struct{ node.Store }

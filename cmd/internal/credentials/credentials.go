@@ -10,7 +10,7 @@ import (
 
 	"rmq/auth"
 	"rmq/cmd/internal/yamldocs"
-	"rmq/internal/config"
+	"rmq/internal/base/config"
 )
 
 // Usage is the help text of the flag that names the file.

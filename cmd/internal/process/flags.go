@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"rmq/internal/config"
+	"rmq/internal/base/config"
 )
 
 // Flags are the values of a command line.

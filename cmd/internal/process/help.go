@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"rmq/internal/daemon/keyhelp"
+	"rmq/internal/server/daemon/keyhelp"
 )
 
 // HelpWidth is the width of the help in columns.

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"rmq/internal/config"
+	"rmq/internal/base/config"
 )
 
 // javaVariables are the variables in which Apache's start scripts take options for Java. Later ones override.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/daemon"
+	"rmq/internal/server/daemon"
 )
 
 // Proves that only a supervised start waits, only for DNS, and not for ever.

@@ -30,13 +30,13 @@ import (
 
 	"rmq/auth"
 	"rmq/cmd/internal/zone"
-	"rmq/console"
-	"rmq/internal/config"
-	"rmq/internal/daemon"
-	"rmq/internal/host"
-	"rmq/internal/run"
-	"rmq/internal/version"
-	"rmq/internal/vfs"
+	"rmq/internal/base/config"
+	"rmq/internal/base/host"
+	"rmq/internal/base/run"
+	"rmq/internal/base/version"
+	"rmq/internal/base/vfs"
+	"rmq/internal/front/console"
+	"rmq/internal/server/daemon"
 )
 
 // Exit codes.

@@ -13,10 +13,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/config"
-	"rmq/internal/daemon"
-	"rmq/internal/run"
-	"rmq/internal/vfs"
+	"rmq/internal/base/config"
+	"rmq/internal/base/run"
+	"rmq/internal/base/vfs"
+	"rmq/internal/server/daemon"
 )
 
 // poison is an error that wants its own exit code.

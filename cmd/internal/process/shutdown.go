@@ -14,9 +14,9 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"rmq/internal/config"
-	"rmq/internal/daemon"
-	"rmq/internal/version"
+	"rmq/internal/base/config"
+	"rmq/internal/base/version"
+	"rmq/internal/server/daemon"
 )
 
 // stopRequest holds the command line of mqshutdown.

@@ -10,11 +10,11 @@ import (
 
 	"rmq/broker"
 	"rmq/cmd/internal/process"
-	"rmq/internal/config"
-	"rmq/internal/host"
-	"rmq/internal/scratch"
-	"rmq/internal/vfs"
-	"rmq/proxy"
+	"rmq/internal/base/config"
+	"rmq/internal/base/host"
+	"rmq/internal/base/vfs"
+	"rmq/internal/front/proxy"
+	"rmq/internal/front/scratch"
 )
 
 // dev is the state of --dev. Without the flag it is zero, and changes nothing.

@@ -7,7 +7,7 @@ import (
 
 	"rmq/broker"
 	"rmq/cmd/internal/process"
-	"rmq/internal/daemon"
+	"rmq/internal/server/daemon"
 )
 
 // export serves the metrics of r at addr until r stops, as Apache's exporter for Prometheus does. If addr cannot be

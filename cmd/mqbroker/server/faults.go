@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"rmq/broker"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/powercut"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/powercut"
+	"rmq/internal/base/vfs/vfstest"
 )
 
 // withFaults adds the faults that a test selects with environment variables:

@@ -11,9 +11,9 @@ import (
 
 	"rmq/broker"
 	"rmq/cmd/internal/process"
-	"rmq/internal/config"
-	"rmq/internal/reach"
-	"rmq/internal/vfs"
+	"rmq/internal/base/config"
+	"rmq/internal/base/vfs"
+	"rmq/internal/server/reach"
 )
 
 // A broker that is told nothing about a network is somebody's first, often on a laptop, and serves only its own host. Earlier

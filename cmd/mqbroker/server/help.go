@@ -3,7 +3,7 @@ package server
 import (
 	"rmq/broker"
 	"rmq/cmd/internal/process"
-	"rmq/internal/daemon/keyhelp"
+	"rmq/internal/server/daemon/keyhelp"
 )
 
 var brokerHelp = process.Help{

@@ -16,8 +16,8 @@ import (
 
 	"rmq/broker"
 	"rmq/cmd/internal/process"
-	"rmq/internal/config"
-	"rmq/internal/daemon"
+	"rmq/internal/base/config"
+	"rmq/internal/server/daemon"
 )
 
 // proxyFlags are the flags of Apache's proxy, and the content of its file rmq-proxy.json. The gRPC port is part of the

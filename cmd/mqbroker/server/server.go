@@ -22,12 +22,12 @@ import (
 	"rmq/broker"
 	"rmq/cmd/internal/process"
 	"rmq/engine"
-	"rmq/internal/companion"
-	"rmq/internal/config"
-	"rmq/internal/daemon"
-	"rmq/internal/memory"
+	"rmq/internal/base/config"
+	"rmq/internal/base/memory"
+	"rmq/internal/front/companion"
+	"rmq/internal/front/proxy"
+	"rmq/internal/server/daemon"
 	"rmq/namesrv"
-	"rmq/proxy"
 	"rmq/replication/modes"
 )
 

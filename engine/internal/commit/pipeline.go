@@ -17,9 +17,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/internal/gather"
-	"rmq/internal/run"
-	"rmq/internal/watermark"
+	"rmq/internal/base/run"
+	"rmq/internal/base/watermark"
+	"rmq/internal/disk/gather"
 )
 
 // ErrPostponed is the error of a Write that may be repeated. Its bytes wait until the log calls [Pipeline.Retry].

@@ -14,10 +14,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/base/run"
+	"rmq/internal/base/virtualtime"
+	"rmq/internal/base/watermark"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/run"
-	"rmq/internal/virtualtime"
-	"rmq/internal/watermark"
 )
 
 // fakeLog records the steps of a pipeline, and checks their order.

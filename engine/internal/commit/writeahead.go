@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 )
 
 // Appends that arrive during a sync normally wait in memory, and share one write after it. Two kinds are written earlier.

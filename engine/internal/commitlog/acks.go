@@ -6,9 +6,9 @@ import (
 	"slices"
 	"sync"
 
-	"rmq/internal/run"
-	"rmq/internal/sendtime"
-	"rmq/internal/watermark"
+	"rmq/internal/base/run"
+	"rmq/internal/base/watermark"
+	"rmq/internal/disk/sendtime"
 )
 
 // ackBatch is a run of appends that were written by one call.

@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/mappedfile"
 	"rmq/engine/internal/queue"
-	"rmq/engine/mappedfile"
 	"rmq/message"
 )
 

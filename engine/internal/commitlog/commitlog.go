@@ -11,12 +11,12 @@ import (
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
 	"rmq/engine/internal/logmap"
+	"rmq/engine/internal/mappedfile"
 	"rmq/engine/internal/queue"
-	"rmq/engine/mappedfile"
-	"rmq/internal/host"
-	"rmq/internal/run"
-	"rmq/internal/steady"
-	"rmq/internal/watermark"
+	"rmq/internal/base/host"
+	"rmq/internal/base/run"
+	"rmq/internal/base/steady"
+	"rmq/internal/base/watermark"
 	"rmq/message"
 )
 

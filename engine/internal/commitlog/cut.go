@@ -10,13 +10,13 @@ import (
 	"path"
 	"slices"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
-	"rmq/engine/mappedfile"
-	"rmq/internal/evidence"
-	"rmq/internal/vfs"
+	"rmq/engine/internal/mappedfile"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/evidence"
+	"rmq/internal/disk/format"
 )
 
 // Cut describes the bytes that a truncation has removed.

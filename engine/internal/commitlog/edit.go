@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"rmq/engine/internal/disk"
-	"rmq/engine/mappedfile"
+	"rmq/engine/internal/mappedfile"
 	"rmq/message"
 )
 

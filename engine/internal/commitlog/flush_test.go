@@ -9,11 +9,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/mappedfile"
 	"rmq/engine/internal/queue"
-	"rmq/engine/mappedfile"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/disk/format"
 )
 
 // longLog is a log of so many full segments. It is not shared.

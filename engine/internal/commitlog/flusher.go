@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"rmq/engine/internal/disk"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 )
 
 // kickFlush wakes the flusher. It never blocks.

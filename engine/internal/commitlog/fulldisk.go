@@ -8,8 +8,8 @@ import (
 
 	"rmq/engine/internal/commit"
 	"rmq/engine/internal/disk"
-	"rmq/internal/run"
-	"rmq/internal/vfs"
+	"rmq/internal/base/run"
+	"rmq/internal/base/vfs"
 )
 
 // Reserved blocks do not guarantee a write: btrfs and ZFS need new space for an overwrite, and so does XFS for a block that a copy

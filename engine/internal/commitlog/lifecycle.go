@@ -6,8 +6,8 @@ import (
 
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/logmap"
-	"rmq/engine/mappedfile"
-	"rmq/internal/run"
+	"rmq/engine/internal/mappedfile"
+	"rmq/internal/base/run"
 )
 
 // OpenFiles opens the segments. They are made in the directory making.

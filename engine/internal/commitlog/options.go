@@ -6,11 +6,11 @@ import (
 	"path"
 	"time"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/frame"
-	"rmq/internal/sendtime"
-	"rmq/internal/vfs"
-	"rmq/internal/watermark"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/watermark"
+	"rmq/internal/disk/format"
+	"rmq/internal/disk/sendtime"
 )
 
 // FlushMode sets when a record may be acknowledged.

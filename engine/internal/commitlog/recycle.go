@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/engine/mappedfile"
-	"rmq/internal/run"
+	"rmq/engine/internal/mappedfile"
+	"rmq/internal/base/run"
 )
 
 // The thresholds of the recycler.

@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"rmq/engine/internal/disk"
-	"rmq/engine/mappedfile"
-	"rmq/internal/vfs"
+	"rmq/engine/internal/mappedfile"
+	"rmq/internal/base/vfs"
 )
 
 // WriteAgain rewrites [from, end) with its own bytes. The page cache proves nothing about them: after a sync that

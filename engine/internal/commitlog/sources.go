@@ -6,7 +6,7 @@ import (
 
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // FileCopy returns the copy that readers get: the segments, through the page cache.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/engine/mappedfile"
-	"rmq/internal/vfs"
+	"rmq/engine/internal/mappedfile"
+	"rmq/internal/base/vfs"
 )
 
 // WriteMode is the way in which bytes get into a segment.

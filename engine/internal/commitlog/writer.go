@@ -6,7 +6,7 @@ import (
 
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
-	"rmq/engine/mappedfile"
+	"rmq/engine/internal/mappedfile"
 )
 
 // WakeWriter has everything that is appended committed. It never blocks.

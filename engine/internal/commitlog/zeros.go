@@ -4,8 +4,8 @@ import (
 	"context"
 	"sync/atomic"
 
-	"rmq/internal/run"
-	"rmq/internal/vfs"
+	"rmq/internal/base/run"
+	"rmq/internal/base/vfs"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"io"
 	"io/fs"
 
-	"rmq/engine/mappedfile"
-	"rmq/internal/vfs"
+	"rmq/engine/internal/mappedfile"
+	"rmq/internal/base/vfs"
 )
 
 // Errors of package engine, which documents them.

@@ -11,8 +11,8 @@ import (
 	"os"
 	"path"
 
-	"rmq/internal/binenc"
-	"rmq/internal/vfs"
+	"rmq/internal/base/binenc"
+	"rmq/internal/base/vfs"
 )
 
 // The units in which a disk fails, and in which a write is torn.

@@ -7,7 +7,7 @@ import (
 	"io"
 	"os"
 
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // ScrubBytes is the most that a Scrub reads at once, in bytes.

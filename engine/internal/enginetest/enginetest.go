@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // PutFile writes a file, and makes its directory.

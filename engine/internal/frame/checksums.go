@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"rmq/engine/internal/disk"
-	"rmq/internal/watermark"
+	"rmq/internal/base/watermark"
 	"rmq/message"
 )
 

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"sync/atomic"
 
-	"rmq/internal/watermark"
+	"rmq/internal/base/watermark"
 	"rmq/message"
 )
 

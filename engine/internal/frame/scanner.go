@@ -6,7 +6,7 @@ import (
 	"errors"
 
 	"rmq/engine/internal/disk"
-	"rmq/internal/resume"
+	"rmq/internal/disk/resume"
 	"rmq/message"
 )
 

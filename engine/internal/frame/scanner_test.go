@@ -12,7 +12,7 @@ import (
 
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
-	"rmq/internal/watermark"
+	"rmq/internal/base/watermark"
 	"rmq/message"
 )
 

@@ -7,10 +7,10 @@ import (
 	"os"
 	"slices"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
-	"rmq/internal/buffers"
-	"rmq/internal/vfs"
+	"rmq/internal/base/buffers"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/format"
 )
 
 // indexFile is one hash file of the key index (org.apache.rocketmq.store.index.IndexFile).

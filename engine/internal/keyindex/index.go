@@ -14,10 +14,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
-	"rmq/internal/binenc"
-	"rmq/internal/vfs"
+	"rmq/internal/base/binenc"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

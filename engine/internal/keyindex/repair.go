@@ -12,8 +12,8 @@ import (
 
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
-	"rmq/internal/run"
-	"rmq/internal/vfs"
+	"rmq/internal/base/run"
+	"rmq/internal/base/vfs"
 )
 
 // indexRebuild is the state of an index that has met corruption. The corrupt file and all later ones are removed, and

@@ -5,8 +5,8 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
+	"rmq/internal/disk/format"
 )
 
 // Scrub checks the files of the index, and waits for the rebuild if one is corrupt.

@@ -9,10 +9,10 @@ import (
 	"path"
 	"slices"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
-	"rmq/internal/binenc"
-	"rmq/internal/vfs"
+	"rmq/internal/base/binenc"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/format"
 )
 
 const (

@@ -6,8 +6,8 @@ import (
 	"io/fs"
 	"path"
 
-	"rmq/engine/format"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/format"
 )
 
 // CheckpointFile is the stock <root>/checkpoint (org.apache.rocketmq.store.StoreCheckpoint).

@@ -10,9 +10,9 @@ import (
 	"sort"
 	"strings"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

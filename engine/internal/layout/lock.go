@@ -5,7 +5,7 @@ import (
 	"io"
 	"path"
 
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // lockName is Apache's lock file, in the root.

@@ -12,8 +12,8 @@ import (
 	"strings"
 
 	"rmq/engine/internal/disk"
-	"rmq/internal/config"
-	"rmq/internal/vfs"
+	"rmq/internal/base/config"
+	"rmq/internal/base/vfs"
 )
 
 // StoreManifest identifies a store directory. The file <root>/rmq/manifest has one line with the CRC-32 of

@@ -10,7 +10,7 @@ import (
 	"path"
 
 	"rmq/engine/internal/disk"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // StoreState describes the log at one moment: <root>/rmq/state.

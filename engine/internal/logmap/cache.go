@@ -14,8 +14,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/internal/run"
-	"rmq/internal/vfs"
+	"rmq/internal/base/run"
+	"rmq/internal/base/vfs"
 )
 
 const (

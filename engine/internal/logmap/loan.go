@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // ErrRevoked means that the bytes of a loan are no longer available.

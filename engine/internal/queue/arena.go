@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"rmq/engine/format"
+	"rmq/internal/disk/format"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"rmq/engine/format"
+	"rmq/internal/disk/format"
 )
 
 // noteWritten records that the next sync must include the file of q that begins at start.

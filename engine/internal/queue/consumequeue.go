@@ -9,9 +9,9 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
-	"rmq/internal/watermark"
+	"rmq/internal/base/watermark"
+	"rmq/internal/disk/format"
 )
 
 // ConsumeQueue is the list of a queue's records in the log, one entry of 20 bytes each, entry n

@@ -7,8 +7,8 @@ import (
 	"io/fs"
 	"strings"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
+	"rmq/internal/disk/format"
 )
 
 // Truncate drops every entry whose record begins at or after pos, from memory, journal and files,

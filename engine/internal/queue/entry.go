@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

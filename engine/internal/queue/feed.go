@@ -3,7 +3,7 @@ package queue
 import (
 	"bytes"
 
-	"rmq/engine/format"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

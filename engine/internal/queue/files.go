@@ -13,9 +13,9 @@ import (
 	"strconv"
 	"sync"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/format"
 )
 
 const maxQueueFiles = 512 // open at once

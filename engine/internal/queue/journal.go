@@ -14,11 +14,11 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
-	"rmq/internal/binenc"
-	"rmq/internal/vfs"
+	"rmq/internal/base/binenc"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/format"
 )
 
 // queueJournal is <root>/rmq/queues.journal. It has the entries that are not in the classic queue files yet, so that a

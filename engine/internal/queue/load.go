@@ -8,9 +8,9 @@ import (
 	"path"
 	"strconv"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
+	"rmq/internal/disk/format"
 )
 
 // Load finds the queues: through the journal when there is a valid one, else by listing the

@@ -8,11 +8,11 @@ import (
 	"path"
 	"slices"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
-	"rmq/engine/mappedfile"
-	"rmq/internal/vfs"
+	"rmq/engine/internal/mappedfile"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/format"
 )
 
 // QueueOffset is the offset that the next message of a queue gets.

@@ -8,10 +8,10 @@ import (
 	"math"
 	"slices"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

@@ -6,8 +6,8 @@ import (
 	"math"
 	"time"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

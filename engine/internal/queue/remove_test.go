@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/engine/format"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/disk/format"
 )
 
 // manyTopics is a table that counts as large, with three entries in the files of each of the topics T0 to T3.

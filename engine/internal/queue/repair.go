@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
-	"rmq/engine/mappedfile"
+	"rmq/engine/internal/mappedfile"
+	"rmq/internal/disk/format"
 )
 
 // Damage is returned for an entry that fails its checksum, cannot be read, or disagrees with the log. Readers of

@@ -1,7 +1,7 @@
 package queue
 
 import (
-	"rmq/engine/format"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

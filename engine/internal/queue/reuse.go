@@ -6,8 +6,8 @@ import (
 	"io"
 	"slices"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

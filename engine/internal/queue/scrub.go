@@ -7,8 +7,8 @@ import (
 	"os"
 	"slices"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
+	"rmq/internal/disk/format"
 )
 
 // Scrub reads all files of the queues, and repairs what is corrupt or missing. Entries without a checksum are compared with the log

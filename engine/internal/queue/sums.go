@@ -5,10 +5,10 @@ import (
 	"hash/crc32"
 	"slices"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
-	"rmq/internal/binenc"
+	"rmq/internal/base/binenc"
+	"rmq/internal/disk/format"
 )
 
 // Apache's queue files have no room for checksums, so the table keeps them in memory and in its journal: a CRC-32C for

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine/internal/enginetest"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
 )
 
 // TestQueueCutIsNotSynced proves that entries which were cut off a queue's file do not come back after a power cut, when the sync

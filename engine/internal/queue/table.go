@@ -12,12 +12,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/frame"
-	"rmq/engine/mappedfile"
-	"rmq/internal/run"
-	"rmq/internal/topicdirs"
-	"rmq/internal/vfs"
+	"rmq/engine/internal/mappedfile"
+	"rmq/internal/base/run"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/format"
+	"rmq/internal/disk/topicdirs"
 	"rmq/message"
 )
 

@@ -11,10 +11,10 @@ import (
 
 	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/disk"
+	"rmq/engine/internal/mappedfile"
 	"rmq/engine/internal/queue"
-	"rmq/engine/mappedfile"
-	"rmq/internal/evidence"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
+	"rmq/internal/disk/evidence"
 )
 
 // The waits and limits of repairs.

@@ -13,10 +13,10 @@ import (
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
-	"rmq/engine/mappedfile"
-	"rmq/internal/evidence"
-	"rmq/internal/run"
-	"rmq/internal/vfs"
+	"rmq/engine/internal/mappedfile"
+	"rmq/internal/base/run"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/evidence"
 	"rmq/message"
 )
 

@@ -10,9 +10,9 @@ import (
 	"rmq/engine/internal/commitlog"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
-	"rmq/engine/mappedfile"
-	"rmq/internal/evidence"
-	"rmq/internal/vfs"
+	"rmq/engine/internal/mappedfile"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/evidence"
 	"rmq/message"
 )
 

@@ -11,7 +11,7 @@ import (
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // A start does not wait for other nodes because the last frame is corrupt: it truncates the frame, and the node catches

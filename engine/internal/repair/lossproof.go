@@ -11,8 +11,8 @@ import (
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/queue"
-	"rmq/internal/evidence"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/evidence"
 	"rmq/message"
 )
 

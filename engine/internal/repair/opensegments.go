@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"rmq/engine/mappedfile"
-	"rmq/internal/run"
+	"rmq/engine/internal/mappedfile"
+	"rmq/internal/base/run"
 )
 
 // Other programs can delete, move, replace or truncate a segment while it is open.

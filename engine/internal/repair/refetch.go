@@ -8,7 +8,7 @@ import (
 
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/message"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
-	"rmq/engine/mappedfile"
-	"rmq/internal/evidence"
+	"rmq/engine/internal/mappedfile"
+	"rmq/internal/disk/evidence"
 	"rmq/message"
 )
 

@@ -15,9 +15,9 @@ import (
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
-	"rmq/engine/mappedfile"
-	"rmq/internal/run"
-	"rmq/internal/vfs"
+	"rmq/engine/internal/mappedfile"
+	"rmq/internal/base/run"
+	"rmq/internal/base/vfs"
 	"rmq/message"
 )
 

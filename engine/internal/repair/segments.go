@@ -7,10 +7,10 @@ import (
 	"path"
 	"slices"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/layout"
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/format"
 )
 
 // RestoreSegments gives a log with replicas the files that it should have, in their full length, before they are

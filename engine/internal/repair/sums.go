@@ -9,12 +9,12 @@ import (
 	"path"
 	"sync"
 
-	"rmq/engine/format"
 	"rmq/engine/internal/disk"
 	"rmq/engine/internal/frame"
 	"rmq/engine/internal/layout"
-	"rmq/engine/mappedfile"
-	"rmq/internal/vfs"
+	"rmq/engine/internal/mappedfile"
+	"rmq/internal/base/vfs"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"rmq/internal/host"
+	"rmq/internal/base/host"
 )
 
 // Broker returns the absolute path of the broker of a build, which is named by that program or by its directory.

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"syscall"
 
-	"rmq/internal/host"
+	"rmq/internal/base/host"
 )
 
 // Adopted is a process of this machine that is not our child.

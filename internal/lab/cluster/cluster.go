@@ -9,9 +9,9 @@ import (
 	"syscall"
 	"time"
 
-	"rmq/internal/host"
+	"rmq/internal/base/host"
 	"rmq/internal/lab/wan"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 	"rmq/replication/modes"

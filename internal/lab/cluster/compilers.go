@@ -5,7 +5,7 @@ import (
 
 	"github.com/prometheus/procfs"
 
-	"rmq/internal/host"
+	"rmq/internal/base/host"
 )
 
 // WarmUpNice is the priority of compiler threads under a load that is not measured. With that of the other threads they

@@ -3,7 +3,7 @@ package cluster
 import (
 	"context"
 
-	"rmq/internal/witness"
+	"rmq/internal/server/witness"
 )
 
 // Failover fetches the state of automatic failover at a broker.

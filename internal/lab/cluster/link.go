@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 )
 
 // Link is a TCP proxy in front of a node, for the connections that one other node or a client opens to it. [Link.Set]

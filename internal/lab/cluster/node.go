@@ -100,7 +100,7 @@ func (n *Node) Segments() string {
 	return filepath.Join(n.Store, "commitlog")
 }
 
-// External programs use the following names, through bench/driver/wire.
+// External programs use the following names, through internal/bench/driver/wire.
 
 // LogDir is [Node.Segments].
 func (n *Node) LogDir(string) string { return n.Segments() }

@@ -14,9 +14,9 @@ import (
 	"syscall"
 	"time"
 
-	"rmq/internal/host"
+	"rmq/internal/base/host"
+	"rmq/internal/base/run"
 	"rmq/internal/lab/repeat"
-	"rmq/internal/run"
 )
 
 // ErrKilled is in the chain of the error of a process that did not stop in time.

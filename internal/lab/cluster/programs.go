@@ -10,11 +10,11 @@ import (
 	"strings"
 	"time"
 
-	"rmq/internal/freeport"
-	"rmq/internal/host"
+	"rmq/internal/base/freeport"
+	"rmq/internal/base/host"
+	"rmq/internal/base/run"
 	"rmq/internal/lab/builds"
-	"rmq/internal/run"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication/modes"
 )

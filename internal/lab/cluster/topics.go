@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"rmq/internal/lab/repeat"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

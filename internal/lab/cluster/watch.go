@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"rmq/internal/lab/repeat"
-	"rmq/internal/witness"
-	"rmq/remoting"
+	"rmq/internal/server/witness"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 	"rmq/replication/modes"

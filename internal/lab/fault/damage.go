@@ -8,7 +8,7 @@ import (
 	"os"
 	"slices"
 
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // Damage is a kind of corruption of one file.

@@ -9,9 +9,9 @@ import (
 	"syscall"
 	"time"
 
-	"rmq/internal/host"
+	"rmq/internal/base/host"
+	"rmq/internal/base/run"
 	"rmq/internal/lab/cluster"
-	"rmq/internal/run"
 	"rmq/results"
 )
 

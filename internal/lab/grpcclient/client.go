@@ -19,7 +19,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	v2 "rmq/proxy/v2"
+	v2 "rmq/internal/wire/v2"
 )
 
 // Client calls the gRPC port as the official clients of RocketMQ 5 do. After a call has failed it turns to the next address. Safe for

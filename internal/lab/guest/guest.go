@@ -26,8 +26,8 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"rmq/internal/base/run"
 	"rmq/internal/lab/ring"
-	"rmq/internal/run"
 )
 
 // Protocol changes with the requests, the ring, the load and the settings of a log, so that a stale guest is not measured.

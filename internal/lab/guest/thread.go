@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/internal/host"
+	"rmq/internal/base/host"
 	"rmq/internal/lab/ledger"
 	"rmq/internal/lab/ring"
 )

@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // HasDirectIO reports whether the temporary directory can be written past the page cache.

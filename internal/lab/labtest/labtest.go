@@ -16,8 +16,8 @@ import (
 
 	"go.uber.org/goleak"
 
-	"rmq/internal/host"
-	"rmq/internal/vfs"
+	"rmq/internal/base/host"
+	"rmq/internal/base/vfs"
 )
 
 // Main builds our programs into a new directory, whose name it stores in *dir, for benchmarks and [Long] tests. It then

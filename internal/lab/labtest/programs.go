@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"rmq/internal/host"
+	"rmq/internal/base/host"
 )
 
 // BuildFlag is the flag with which [Programs] builds. Without debug information the linker is faster.

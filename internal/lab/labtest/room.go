@@ -3,7 +3,7 @@ package labtest
 import (
 	"os"
 
-	"rmq/internal/vfs"
+	"rmq/internal/base/vfs"
 )
 
 // A developer's disk may be above the 90 % at which a store rejects messages, or lack the gigabytes that a benchmark plans

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 )
 
 // Search is the audit after a fault. It reads the queues of a system that may still be recovering, until no acknowledged

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 )
 
 // ErrGaveUp is in the chain of the error of a wait whose patience has ended.

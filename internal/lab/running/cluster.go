@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"rmq/internal/lab/cluster"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 

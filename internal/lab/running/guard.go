@@ -10,9 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/internal/base/run"
 	"rmq/internal/lab/cluster"
-	"rmq/internal/run"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/results"
 )
 

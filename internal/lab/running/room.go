@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"rmq/internal/config"
+	"rmq/internal/base/config"
 )
 
 const (

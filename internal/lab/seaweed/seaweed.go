@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"rmq/internal/disk/objectstore"
 	"rmq/internal/lab/cluster"
-	"rmq/internal/objectstore"
 )
 
 // The keys that the server accepts, and its first bucket.

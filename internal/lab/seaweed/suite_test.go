@@ -22,8 +22,8 @@ func TestSuite(t *testing.T) {
 	defer s.Kill()
 
 	for _, args := range [][]string{
-		{"rmq/internal/objectstore"},
-		{"rmq/broker/tier", "-run", "FaultyBucket|Outage|OtherBucket|DeletedTopic"},
+		{"rmq/internal/disk/objectstore"},
+		{"rmq/broker/internal/tier", "-run", "FaultyBucket|Outage|OtherBucket|DeletedTopic"},
 		{"rmq/broker", "-run", "^TestTier|^TestRestore"},
 	} {
 		cmd := exec.CommandContext(t.Context(), "go", append([]string{"test", "-count=1"}, args...)...)

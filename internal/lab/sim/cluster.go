@@ -21,9 +21,9 @@ import (
 	"strings"
 	"sync"
 
-	"rmq/internal/config"
+	"rmq/internal/base/config"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/memnet"
-	"rmq/internal/vfs/vfstest"
 	"rmq/replication/modes"
 )
 

@@ -7,9 +7,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/base/virtualtime"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/sim"
-	"rmq/internal/virtualtime"
 	"rmq/replication/modes"
 	"rmq/test/virtual"
 )

@@ -6,9 +6,9 @@ import (
 	"log/slog"
 	"path/filepath"
 
-	"rmq/internal/freeport"
+	"rmq/internal/base/freeport"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/memnet"
-	"rmq/internal/vfs/vfstest"
 	"rmq/namesrv"
 )
 

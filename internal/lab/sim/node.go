@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"rmq/broker"
-	"rmq/internal/freeport"
+	"rmq/internal/base/freeport"
+	"rmq/internal/base/vfs"
+	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/memnet"
-	"rmq/internal/vfs"
-	"rmq/internal/vfs/vfstest"
 	"rmq/replication"
 )
 

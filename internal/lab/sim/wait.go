@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"rmq/internal/lab/cluster"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/replication"
 )
 

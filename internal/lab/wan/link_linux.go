@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 )
 
 const (

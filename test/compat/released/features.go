@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 

@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"rmq/client"
+	"rmq/internal/base/run"
 	"rmq/internal/lab/ledger"
-	"rmq/internal/run"
 	"rmq/remoting/protocol"
 )
 

@@ -12,9 +12,9 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/base/vfs"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/fault"
-	"rmq/internal/vfs"
 )
 
 // The states in which damage meets a node.

@@ -18,10 +18,10 @@ import (
 	"testing"
 	"time"
 
-	"rmq/internal/evidence"
+	"rmq/internal/disk/evidence"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/fault"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )

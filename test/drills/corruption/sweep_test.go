@@ -19,7 +19,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/bench/probe"
+	"rmq/internal/bench/probe"
 	"rmq/internal/lab/fault"
 	"rmq/internal/lab/labtest"
 	"rmq/replication/modes"

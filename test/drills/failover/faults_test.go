@@ -10,11 +10,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/host"
+	"rmq/internal/base/host"
+	"rmq/internal/base/vfs/powercut"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/ledger"
-	"rmq/internal/vfs/powercut"
 	"rmq/remoting/protocol"
 	"rmq/test/virtual"
 )

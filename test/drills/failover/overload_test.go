@@ -12,10 +12,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/base/run"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/run"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/replication"
 	"rmq/replication/modes"
 	"rmq/test/virtual"

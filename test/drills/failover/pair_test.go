@@ -18,13 +18,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/bench/driver/wire"
+	"rmq/internal/base/run"
+	"rmq/internal/bench/driver/wire"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/ledger"
-	"rmq/internal/run"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication/modes"
 	"rmq/test/virtual"

@@ -9,9 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/health"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/server/health"
 	"rmq/remoting/protocol"
 	"rmq/replication/modes"
 )

@@ -10,9 +10,9 @@ import (
 	"strconv"
 	"time"
 
+	"rmq/internal/base/run"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/grpcclient"
-	"rmq/internal/run"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/filter"
+	"rmq/internal/wire/filter"
 )
 
 var seed = flag.Uint64("seed", 0, "of the random expressions; 0: the time")
@@ -117,7 +117,7 @@ func verdict(row string) (string, error) {
 	return "F", nil
 }
 
-const filterTable = "../../../filter/testdata/sql92.txt"
+const filterTable = "../../../internal/wire/filter/testdata/sql92.txt"
 
 // TestFilterAsApache proves that SQL92 expressions mean what they mean to Apache's broker: those of the table of the package filter,
 // whose verdicts -regenerate writes again, and random ones.

@@ -18,9 +18,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/client"
-	"rmq/internal/certs/certtest"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/server/certs/certtest"
 	"rmq/remoting/protocol"
 )
 

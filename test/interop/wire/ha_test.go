@@ -18,10 +18,10 @@ import (
 	"rmq/internal/lab/labtest"
 )
 
-var regenerate = flag.Bool("regenerate", false, "write the recorded sessions of replication/ha/testdata again")
+var regenerate = flag.Bool("regenerate", false, "write the recorded sessions of internal/replica/ha/testdata again")
 
 // TestApachePair proves the harness, on Apache alone: a slave that attaches to an empty master, or to one that has
-// written, catches up byte for byte. With -regenerate the sessions become the recordings of replication/ha/testdata.
+// written, catches up byte for byte. With -regenerate the sessions become the recordings of internal/replica/ha/testdata.
 func TestApachePair(t *testing.T) {
 	if short() {
 		t.Skip("left out of the short form: it proves the harness, not our programs")

@@ -18,9 +18,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"rmq/internal/base/run"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
-	"rmq/internal/run"
 )
 
 // ownNetwork is set in the environment of a test that runs in a network namespace of its own.

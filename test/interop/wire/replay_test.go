@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
-	"rmq/internal/traffic"
+	"rmq/internal/measure/traffic"
 )
 
 // Bursts of the Java client are traced at Apache's running broker, replayed on rmq, and traced again.

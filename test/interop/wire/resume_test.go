@@ -18,9 +18,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/client"
-	"rmq/internal/host"
+	"rmq/internal/base/host"
+	"rmq/internal/base/run"
 	"rmq/internal/lab/cluster"
-	"rmq/internal/run"
 	"rmq/remoting/protocol"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/certs/certtest"
+	"rmq/internal/server/certs/certtest"
 )
 
 // TestJavaClientsWithTLS proves that unmodified clients and mqadmin of both release lines work with -Dtls.enable=true: against servers with the

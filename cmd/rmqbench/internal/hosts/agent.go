@@ -19,12 +19,12 @@ import (
 	"time"
 
 	"rmq/bench"
-	"rmq/bench/probe"
-	"rmq/internal/host"
+	"rmq/internal/base/host"
+	"rmq/internal/base/run"
+	"rmq/internal/base/version"
+	"rmq/internal/base/vfs"
+	"rmq/internal/bench/probe"
 	"rmq/internal/lab/cluster"
-	"rmq/internal/run"
-	"rmq/internal/version"
-	"rmq/internal/vfs"
 	"rmq/results"
 )
 

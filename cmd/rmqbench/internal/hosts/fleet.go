@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"rmq/bench"
-	"rmq/bench/driver/wire"
-	"rmq/internal/factor"
-	"rmq/internal/host"
+	"rmq/internal/base/host"
+	"rmq/internal/base/run"
+	"rmq/internal/bench/driver/wire"
 	"rmq/internal/lab/cluster"
-	"rmq/internal/run"
+	"rmq/internal/measure/factor"
 	"rmq/results"
 )
 

@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"rmq/bench"
+	"rmq/internal/base/version"
 	"rmq/internal/lab/cluster"
-	"rmq/internal/version"
 	"rmq/results"
 )
 

@@ -8,9 +8,9 @@ import (
 	"path/filepath"
 
 	"rmq/bench"
-	"rmq/internal/host"
-	"rmq/internal/run"
-	"rmq/internal/sendtime"
+	"rmq/internal/base/host"
+	"rmq/internal/base/run"
+	"rmq/internal/disk/sendtime"
 	"rmq/results"
 )
 

@@ -7,10 +7,10 @@ import (
 	"path/filepath"
 
 	"rmq/bench"
-	"rmq/bench/driver/wire"
-	"rmq/internal/host"
+	"rmq/internal/base/host"
+	"rmq/internal/bench/driver/wire"
 	"rmq/internal/lab/cluster"
-	"rmq/remoting"
+	"rmq/internal/wire/remoting"
 	"rmq/results"
 )
 

@@ -10,7 +10,7 @@ import (
 	"runtime"
 	"time"
 
-	"rmq/internal/host"
+	"rmq/internal/base/host"
 )
 
 const platform = runtime.GOOS + "/" + runtime.GOARCH

@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"strings"
 
-	"rmq/bench/driver/peer"
+	"rmq/internal/bench/driver/peer"
 	"rmq/results"
 )
 

@@ -18,9 +18,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/bench"
-	"rmq/internal/factor"
 	"rmq/internal/lab/guest"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/measure/factor"
 	"rmq/results"
 	"rmq/results/report"
 )

@@ -10,7 +10,7 @@ import (
 	"os/exec"
 	"sync"
 
-	"rmq/internal/host"
+	"rmq/internal/base/host"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/guest"
 )

@@ -15,12 +15,12 @@ import (
 	"time"
 
 	"rmq/bench"
-	"rmq/bench/driver/peer"
-	"rmq/internal/factor"
+	"rmq/internal/base/vfs"
+	"rmq/internal/bench/driver/peer"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/guest"
 	"rmq/internal/lab/ring"
-	"rmq/internal/vfs"
+	"rmq/internal/measure/factor"
 	"rmq/results"
 )
 

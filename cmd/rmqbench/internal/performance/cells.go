@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"maps"
 
-	"rmq/internal/page"
-	"rmq/internal/verdict"
+	"rmq/internal/measure/page"
+	"rmq/internal/measure/verdict"
 	"rmq/replication/modes"
 	"rmq/results"
 )

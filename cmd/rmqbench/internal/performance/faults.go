@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"rmq/cmd/rmqbench/internal/outage"
-	"rmq/internal/factor"
-	"rmq/internal/verdict"
+	"rmq/internal/measure/factor"
+	"rmq/internal/measure/verdict"
 	"rmq/results"
 	"rmq/results/report"
 )

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"rmq/bench"
-	"rmq/internal/verdict"
+	"rmq/internal/measure/verdict"
 )
 
 // ReadmeSections are the generated sections of the README. Each has a template of its name.

@@ -8,7 +8,7 @@ import (
 
 	"rmq/client"
 	"rmq/internal/lab/grpcclient"
-	v2 "rmq/proxy/v2"
+	v2 "rmq/internal/wire/v2"
 	"rmq/results"
 )
 

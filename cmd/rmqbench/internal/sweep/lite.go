@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"rmq/client"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 	"rmq/results"
 )

@@ -15,9 +15,9 @@ import (
 
 	"rmq/bench"
 	"rmq/client"
-	"rmq/internal/host"
+	"rmq/internal/base/host"
+	"rmq/internal/base/run"
 	"rmq/internal/lab/cluster"
-	"rmq/internal/run"
 	"rmq/remoting/protocol"
 	"rmq/results"
 )

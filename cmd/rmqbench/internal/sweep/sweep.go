@@ -19,9 +19,9 @@ import (
 	"strings"
 	"time"
 
-	"rmq/internal/host"
-	"rmq/internal/page"
-	"rmq/internal/verdict"
+	"rmq/internal/base/host"
+	"rmq/internal/measure/page"
+	"rmq/internal/measure/verdict"
 	"rmq/results"
 )
 

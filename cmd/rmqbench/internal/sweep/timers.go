@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"rmq/client"
-	"rmq/internal/run"
+	"rmq/internal/base/run"
 	"rmq/results"
 )
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"rmq/bench"
-	"rmq/internal/host"
+	"rmq/internal/base/host"
 	"rmq/results"
 )
 

@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/bench"
+	"rmq/internal/lab/resultstest"
 	"rmq/results"
-	"rmq/results/resultstest"
 )
 
 // makeUp writes the run of a point.

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"rmq/bench"
-	"rmq/internal/verdict"
+	"rmq/internal/measure/verdict"
 	"rmq/results"
 	"rmq/results/report"
 )

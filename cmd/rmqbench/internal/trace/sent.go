@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"slices"
 
-	"rmq/broker/lite"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 
@@ -33,7 +33,7 @@ func sentTo(r *message.Record) (topic []byte, queue int32, ok bool) {
 	switch {
 	case r.SysFlag.Transaction() == message.FlagCommit, r.SysFlag.Transaction() == message.FlagRollback:
 		return nil, 0, false
-	case r.QueueID == lite.ExpiryQueue:
+	case r.QueueID == format.ExpiryQueue:
 		return nil, 0, false
 	case slices.Contains(waitingTopics, string(r.Topic)):
 		name, queue, err := r.Properties.Destination()

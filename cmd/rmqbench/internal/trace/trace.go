@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"rmq/engine/storetool"
-	"rmq/internal/traffic"
+	"rmq/internal/measure/traffic"
 	"rmq/message"
 )
 

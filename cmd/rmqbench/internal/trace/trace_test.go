@@ -9,9 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/lite"
 	"rmq/engine/storetool"
-	"rmq/internal/traffic"
+	"rmq/internal/disk/format"
+	"rmq/internal/measure/traffic"
 	"rmq/message"
 	"rmq/test/migration"
 )
@@ -76,7 +76,7 @@ func TestSentTo(t *testing.T) {
 		"half":           {bound("RMQ_SYS_TRANS_HALF_TOPIC", "T"), "T/3"},
 		"checked":        {bound("RMQ_SYS_TRANS_HALF_TOPIC", "T", "TRANSACTION_CHECK_TIMES", "1"), ""},
 		"metadata":       {record(message.TopicTables, 0), ""},
-		"lite expiry":    {record("T", lite.ExpiryQueue), ""},
+		"lite expiry":    {record("T", format.ExpiryQueue), ""},
 		"namespace":      {record("team%T", 1), "team%T/1"},
 		"Apache's bench": {record("BenchmarkTest", 1), "BenchmarkTest/1"},
 	} {

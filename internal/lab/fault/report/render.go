@@ -9,7 +9,7 @@ import (
 	"text/template"
 
 	"rmq/internal/lab/fault"
-	"rmq/internal/page"
+	"rmq/internal/measure/page"
 	"rmq/results"
 )
 

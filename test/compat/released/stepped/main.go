@@ -18,10 +18,10 @@ import (
 	"time"
 
 	"rmq/broker"
+	"rmq/internal/base/steady/steadytest"
 	"rmq/internal/lab/cluster"
-	"rmq/internal/steady/steadytest"
+	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting"
 	"rmq/remoting/protocol"
 )
 

@@ -1,0 +1,218 @@
+package wire
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"rmq/bench"
+	product "rmq/client"
+	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/repeat"
+	"rmq/internal/measure/factor"
+	"rmq/message"
+)
+
+// clients sends the messages of one worker as applications do: through package client, with a client of its own for
+// each connection. It implements [bench.Sender].
+type clients struct {
+	s         *session
+	producers []*product.Producer
+	messages  []clientMessage // by slot
+	// contents are what is sent. AutoBatch copies a message in SendAsync, so its callers use the same few again: those of one
+	// vector. Otherwise there is one for each slot.
+	contents []product.Message
+	encoded  int   // messages since the last Send
+	batches  bool  // the producers have AutoBatch
+	plain    bool  // the load has no tags, keys or lite topics
+	route    int64 // the newest route on which the session has found a leader
+	next     int   // number of the worker's next message
+}
+
+// clientMessage is the driver's side of one message in flight through package client.
+type clientMessage struct {
+	size int64 // its approximate bytes in the log
+	done product.SendCallback
+
+	// A replay names the queue.
+	queue   int
+	options []product.SendOption
+}
+
+const (
+	// A broker of ours answers within 2.8 s, even if the outcome is still open. After longer, no answer will come.
+	clientTimeout = 10 * time.Second
+	closeTimeout  = 10 * time.Second
+)
+
+// batches reports whether the clients batch the messages that wait for an answer.
+func (s *session) batches() bool {
+	return s.driver.Clients && s.cell.Cell.AutoBatch()
+}
+
+// newClients connects as many clients as the worker has connections.
+func (s *session) newClients(ctx context.Context, ops []*bench.Op, how shape) (*clients, error) {
+	n := &clients{
+		s:        s,
+		messages: make([]clientMessage, len(ops)),
+		contents: make([]product.Message, len(ops)),
+		batches:  how.autoBatch,
+		route:    s.lead.route.Load(),
+	}
+	for range how.lanes {
+		c, err := s.newClient()
+		if err != nil {
+			return nil, err
+		}
+		s.clients = append(s.clients, c)
+		if len(s.clients) == 1 {
+			if err := s.routed(ctx, c); err != nil {
+				return nil, err
+			}
+		}
+
+		p, err := c.NewProducer(product.ProducerOptions{
+			Group:         string(producerGroup),
+			AutoBatch:     n.batches,
+			MaxInFlight:   len(ops),
+			Timeout:       clientTimeout,
+			CompressBytes: -1,
+			// A retried message may be stored twice, and the read-back would report that.
+			Retries: -1,
+		})
+		if err != nil {
+			return nil, err
+		}
+		n.producers = append(n.producers, p)
+	}
+
+	for i, op := range ops {
+		m := &n.messages[i]
+		m.done = func(_ *product.SendResult, err error) {
+			n.answered(op, m.size, err)
+		}
+		if s.cell.Cell.Extra[factor.Replay] != "" {
+			m.options = append(m.options, product.BySelector(func(all []product.MessageQueue, _ *product.Message) (product.MessageQueue, error) {
+				// The queues are sorted by master, and the masters take turns.
+				return all[(int(op.Seq())*s.cell.Cell.Queues+m.queue)%len(all)], nil
+			}))
+		}
+	}
+	return n, nil
+}
+
+// newClient returns a client with connections of its own.
+func (s *session) newClient() (*product.Client, error) {
+	return product.New(product.Options{
+		NameServers: s.nameServers(),
+		TLS:         s.driver.TLS,
+		Credentials: s.driver.Credentials,
+		Serialize:   s.serialize,
+	})
+}
+
+// nameServers returns the cluster's name servers in the format of package client.
+func (s *session) nameServers() string {
+	if s.cluster.own != nil {
+		return s.cluster.own.NameServer
+	}
+	return strings.ReplaceAll(s.target, "+", ";")
+}
+
+// routed waits until the name server has all queues. Before that, a client would borrow the queues of another topic.
+func (s *session) routed(ctx context.Context, c *product.Client) error {
+	want := s.cell.Cell.Queues * len(s.cluster.brokers)
+	for _, topic := range s.cell.Topics {
+		for {
+			queues, err := c.Admin().Queues(ctx, topic)
+			if err == nil && len(queues) >= want {
+				break
+			}
+			if perr := cluster.Pause(ctx, 10*time.Millisecond); perr != nil {
+				return fmt.Errorf("the name server knows %d of %d queues of %s: %w",
+					len(queues), want, topic, perr)
+			}
+		}
+	}
+	return nil
+}
+
+// Encode implements [bench.Sender]. The client chooses the queue, except in a replay.
+func (n *clients) Encode(op *bench.Op, m *message.Message) (int, error) {
+	c := n.content(op, n.encoded)
+	n.encoded++
+	c.Topic = m.Topic
+	c.Flag = m.Flag
+	c.Body = append(c.Body[:0], m.Body...)
+	if !n.plain {
+		_, keys, tags := m.Properties.Scan()
+		c.Tags = string(tags)
+		c.Keys = strings.Fields(string(keys))
+		c.LiteTopic = string(m.Properties.Get(message.PropLiteTopic))
+		n.plain = len(keys)+len(tags) == 0 && c.LiteTopic == "" // all messages of a load have the same properties
+	}
+	size := recordBytes(m)
+	n.messages[op.Slot].size = size
+	n.messages[op.Slot].queue = int(m.QueueID)
+	return int(size), nil
+}
+
+// content returns the message of op, which has this place in its vector.
+func (n *clients) content(op *bench.Op, place int) *product.Message {
+	if n.batches {
+		return &n.contents[place]
+	}
+	return &n.contents[op.Slot]
+}
+
+// Send implements [bench.Sender].
+func (n *clients) Send(ops []*bench.Op) {
+	if n.s.lead.lost(n.route) {
+		// The clients find the next leader by themselves. The session looks for it because it reads counters there.
+		if _, route, err := n.s.leader(n.s.ctx); err == nil {
+			n.route = route
+		}
+	}
+
+	n.encoded = 0
+	for i, op := range ops {
+		lane := n.next
+		if n.s.cell.BySlot {
+			lane = op.Lane
+		}
+		n.next++
+		m := &n.messages[op.Slot]
+		producer := n.producers[lane%len(n.producers)]
+		if err := producer.SendAsync(n.s.ctx, n.content(op, i), m.done, m.options...); err != nil {
+			n.answered(op, m.size, err)
+		}
+	}
+}
+
+// answered records the outcome of a message.
+func (n *clients) answered(op *bench.Op, size int64, err error) {
+	if err != nil && n.s.follows() {
+		n.s.lead.lose(n.s.lead.route.Load())
+	}
+	n.s.complete(op, size, err)
+}
+
+// closeClients ends all clients at once. A second call does nothing.
+func (s *session) closeClients() error {
+	for _, n := range s.encoders {
+		n.close()
+	}
+	s.encoders = nil
+	all := s.clients
+	s.clients = nil
+	return closeClients(all)
+}
+
+func closeClients(all []*product.Client) error {
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+	defer cancel()
+	return repeat.Each(ctx, "wire/clients", len(all), len(all), func(ctx context.Context, i int) error {
+		return all[i].Close(ctx)
+	})
+}

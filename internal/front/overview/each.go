@@ -1,0 +1,68 @@
+package overview
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"rmq/client"
+	"rmq/internal/base/run"
+	"rmq/remoting/protocol"
+)
+
+// atOnce bounds the requests that one call of [Each] has under way.
+const atOnce = 64
+
+// Each calls f for 0 to n-1, for many at once, and joins the errors in that order. A panic of f is an error: the
+// console only looks at a cluster, and must not end the broker that it runs in.
+func Each(ctx context.Context, n int, f func(ctx context.Context, i int) error) error {
+	errs := make([]error, n)
+	call := func(ctx context.Context, i int) (err error) {
+		defer func() {
+			if v := recover(); v != nil {
+				err = fmt.Errorf("BUG: %v", v)
+			}
+		}()
+		return f(ctx, i)
+	}
+
+	var next atomic.Int64
+	round := run.New(ctx, "overview")
+	for range min(atOnce, n) {
+		round.Go("ask", func(ctx context.Context) error {
+			for {
+				i := int(next.Add(1)) - 1
+				if i >= n {
+					return nil
+				}
+				errs[i] = call(ctx, i)
+			}
+		})
+	}
+	_ = round.Wait() // the errors are in errs
+	return errors.Join(errs...)
+}
+
+// Ask sends a request to the broker at addr, with about as its body unless that is nil. It decodes the body of the
+// answer, if there is one, into body.
+func Ask(
+	ctx context.Context,
+	a *client.Admin,
+	addr string,
+	code protocol.RequestCode,
+	header, about, body any,
+) error {
+	var text []byte
+	if about != nil {
+		text = protocol.EncodeBody(about)
+	}
+	resp, err := a.Invoke(ctx, addr, code, header, text)
+	if err == nil {
+		err = resp.Err()
+	}
+	if err == nil && body != nil && len(resp.Body) > 0 {
+		err = protocol.DecodeBody(resp.Body, body)
+	}
+	return err
+}

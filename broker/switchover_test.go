@@ -180,6 +180,41 @@ func TestRelayedPopFollowsLeadBack(t *testing.T) {
 	p.require(<-responses, protocol.ResponsePollingTimeout)
 }
 
+// Proves that the leader pops nothing for a client that has left a former master.
+func TestRelayedPopEndsWithItsClient(t *testing.T) {
+	t.Parallel()
+	old, next := startPoppedPair(t)
+	switchOver(t, old, next)
+	waiting := func() int32 { return next.receive.PopHolds.Waiting("T", "G", -1) }
+
+	leaving := connect(t, old)
+	require.NoError(t, leaving.conn.Start(sendCall(fromJava(popRequest("G", "T", time.Hour, eventually)), make(chan error, 1))))
+	until(t, "the pop waits at the leader", func() bool { return waiting() == 1 })
+	require.NoError(t, leaving.conn.Close())
+	until(t, "the pop has ended", func() bool { return waiting() == 0 })
+}
+
+// Proves that a user's quota applies to pops that a former master passes on, whichever user they name.
+func TestRelayedPopHasItsUser(t *testing.T) {
+	t.Parallel()
+	s := startReplicaSet(t, "pair", "authenticationEnabled=true", `initAuthenticationUser={"username":"root","password":"r"}`,
+		`innerClientAuthenticationCredentials={"accessKey":"node","secretKey":"n"}`)
+	old, next := s.nodes[0], s.nodes[1]
+	root := connectAs(t, old, "root", "r")
+	root.ask(withBody(request(protocol.RequestAuthCreateUser, "username", "alice"),
+		protocol.UserInfo{Password: "a", Attributes: "+quota.receive.bytes=100"}), nil)
+	root.send("T", 0, hugeDebt)
+	root.send("T", 0, hugeDebt)
+	switchOver(t, old, next)
+
+	alice := connectAs(t, old, "alice", "a")
+	pop := func() *protocol.Command {
+		return with(fromJava(popRequest("G", "T", time.Hour, 0, "initMode=0")), protocol.ExtForwardedUser, "root")
+	}
+	require.Len(t, alice.pop(pop()), 1)
+	require.Contains(t, alice.refused(pop(), protocol.ResponseFlowControl), "the user alice")
+}
+
 // Proves that a relayed pop which waits at a master takes no message after a switch-over: its way back is about to close.
 func TestRelayedPopEndsWithTheLead(t *testing.T) {
 	t.Parallel()

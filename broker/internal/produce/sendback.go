@@ -42,7 +42,7 @@ func (svc *Service) sendBack(c *remoting.Conn, req *protocol.Command) *protocol.
 	if no := svc.checkSendBack(svc.meta.Caller(c, req), h.Group, h.Offset); no != nil {
 		return no.Answer(req)
 	}
-	if resp := svc.mux.AskLeader(req); resp != nil {
+	if resp := svc.mux.AskLeader(rpc.Forward{From: c, Req: req}); resp != nil {
 		return resp
 	}
 	no := svc.takeBack(req, &h)

@@ -14,18 +14,13 @@ import (
 // charge counts an encoded send towards the quotas of its topic and its user. A timed or half message counts for the topic
 // that its producer has named. So does a send to a retry or dead-letter topic, since nothing proves that it is not new.
 func (svc *Service) charge(op *sendOp, req *protocol.Command, h *protocol.SendHeader, topic *protocol.TopicConfig) *reject.Error {
-	sender := op.cs.Sender()
-	user := sender.User
-	if sender.Node && len(h.ForwardedFor) > 0 {
-		user = req.GetString(protocol.ExtForwardedUser)
-	}
 	if names.IsOfGroup(h.Topic) {
 		own := svc.meta.Topics.GetBytes(svc.meta.OwnTopic(h.Topic, h.Properties))
 		if own != nil && quota.TopicSend.Rates(own.Attributes) != (quota.Amount{}) {
 			topic = own
 		}
 	}
-	accounts := svc.meta.SendQuotas(topic, user)
+	accounts := svc.meta.SendQuotas(topic, op.cs.UserOf(req))
 	if accounts.None() {
 		return nil
 	}

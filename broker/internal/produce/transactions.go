@@ -103,7 +103,8 @@ func (svc *Service) endTransaction(c *remoting.Conn, req *protocol.Command) *pro
 	}
 
 	// An outcome is one-way, so a producer cannot repeat it. During a hand-over it waits for the next leader.
-	return svc.mux.AwaitLeader(req, svc.AppendWait(), func() *protocol.Command { return svc.endHere(c, req, &h) })
+	forward := rpc.Forward{From: c, Req: req, Timeout: svc.AppendWait()}
+	return svc.mux.AwaitLeader(forward, func() *protocol.Command { return svc.endHere(c, req, &h) })
 }
 
 // endHere stores an outcome. It returns nil if the append will respond.

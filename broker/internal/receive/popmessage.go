@@ -190,7 +190,7 @@ func (p *popCall) check() *reject.Error {
 	}
 	p.req.Body = nil // a pop has none, and may wait for minutes
 	p.cs = svc.Conns.Of(rpc.StateOf(p.conn))
-	p.user = rpc.StateOf(p.conn).Sender().User
+	p.user = rpc.StateOf(p.conn).UserOf(p.req)
 	p.filter = svc.pull.ParamsFor(rpc.StateOf(p.conn))
 	p.filter.Caller = svc.meta.Caller(p.conn, p.req)
 	c := svc.Conf()

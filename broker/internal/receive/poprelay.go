@@ -54,7 +54,8 @@ func (p *popCall) askLeader(ctx context.Context) error {
 	again.AddInt("pollTime", min(relayedPoll.Milliseconds(), max(0, p.h.PollTime-time.Since(p.began).Milliseconds())))
 
 	var own *reject.Error
-	resp := svc.mux.AwaitLeader(again, relayedPoll+rpc.LeaderWait, func() *protocol.Command {
+	forward := rpc.Forward{From: p.conn, Req: again, Timeout: relayedPoll + rpc.LeaderWait, Cancel: p.cancelRequest}
+	resp := svc.mux.AwaitLeader(forward, func() *protocol.Command {
 		own = cmp.Or(p.s.NotReady(), reject.New(protocol.ResponsePollingTimeout, "no message yet"))
 		return nil
 	})
@@ -67,6 +68,13 @@ func (p *popCall) askLeader(ctx context.Context) error {
 		p.conn.Reply(p.req, resp)
 	}
 	return nil
+}
+
+// cancelRequest keeps the leader from popping for a client that has gone. An ordered queue would stop for the invisible time.
+func (p *popCall) cancelRequest(opaque int32) *protocol.Command {
+	req := protocol.NewRequest(protocol.RequestCancelPop)
+	protocol.EncodeExt(req, protocol.CancelPopHeader{ConsumerGroup: p.h.ConsumerGroup, Topic: p.h.Topic, Opaque: opaque})
+	return req
 }
 
 // Popping reports whether a pop may be taking messages. If the lead moved now, nobody would get them until they are due again.

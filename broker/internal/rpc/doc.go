@@ -6,7 +6,7 @@
 //		routes by request code; the queues and workers of requests that may block
 //	conn permit clientuse
 //		the state of a connection, with a slot for each feature; the rights of its user; whether a stop waits for it
-//	exchange leaderonly current rights
+//	exchange leaderonly forward current rights
 //		a processor from a typed function; requests that need the leader, or current queues; rights of several resources
 //	interceptor muxmetrics
 //		hooks of embedding programs; metrics

@@ -5,9 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
-	"rmq/internal/base/run"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -80,82 +78,20 @@ func (mux *Mux) Relayed(f Processor) Processor {
 	}
 }
 
-// AskLeader passes a request to the leader of the group and returns the answer. It may block. It returns nil if this
-// node must answer itself: it leads, does not forward, or has no leader.
-func (mux *Mux) AskLeader(req *protocol.Command) *protocol.Command {
-	if !mux.Forwards() {
-		return nil
-	}
-	resp, _ := mux.relay(req, LeaderWait)
-	return resp
-}
-
-// relay passes a request to the leader, and reports whether that node has taken it. A one-way request has no response.
-func (mux *Mux) relay(req *protocol.Command, timeout time.Duration) (_ *protocol.Command, ok bool) {
-	leader := node.OtherLeader(mux.Role())
-	// A request makes one hop, and another if the lead has moved while it was on its way.
-	if leader == "" || mux.Leads() || req.GetString(ExtRelayed) != "" && !mux.Yielded() {
-		return nil, false
-	}
-	ctx, cancel := context.WithTimeout(mux.Tasks.Context(), timeout)
-	defer cancel()
-	again := req.Clone()
-	again.Remove(ExtRelayed)
-	again.Add(ExtRelayed, "true")
-	if req.IsOneway() {
-		return nil, mux.Leader.Oneway(ctx, leader, again) == nil
-	}
-	resp, err := mux.Leader.Call(ctx, leader, again)
-	return resp, err == nil
-}
-
-// LeaderPoll is the time between two checks by a request that waits for a leader.
-const LeaderPoll = 5 * time.Millisecond
-
-// AwaitLeader serves a request that Apache's clients do not repeat. It calls here on the leader, and passes the request on
-// elsewhere, where it may take up to timeout. While the lead moves it waits. Without a leader here has to reject it.
-// The request must be safe to serve twice.
-func (mux *Mux) AwaitLeader(req *protocol.Command, timeout time.Duration, here func() *protocol.Command) *protocol.Command {
-	for began := time.Now(); ; {
-		if mux.Settled() {
-			if resp := here(); !mux.lostLead(resp) {
-				return resp
-			}
-		} else if resp, ok := mux.relay(req, timeout); ok {
-			return resp
-		}
-		// A former leader may pass a request on before this node has taken up its role.
-		moves := mux.Leads() || mux.Forwards() || req.GetString(ExtRelayed) != ""
-		patient := moves && !mux.CutOff() && time.Since(began) < LeaderWait
-		if !patient || !run.Sleep(mux.Tasks.Context(), LeaderPoll, nil) {
-			return here()
-		}
-	}
-}
-
-// lostLead reports whether a response is due to a hand-over that began while the request was served.
-func (mux *Mux) lostLead(resp *protocol.Command) bool {
-	if resp == nil {
-		return false
-	}
-	code := protocol.ResponseCode(resp.Code)
-	return code == protocol.ResponseSlaveNotAvailable || code == protocol.ResponseServiceNotAvailable && !mux.Settled()
-}
-
 // Awaiting returns a processor that runs f through [Mux.AwaitLeader].
 func (mux *Mux) Awaiting(f Processor) Processor {
 	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
 		if !mux.Leads() && !mux.Forwards() && req.GetString(ExtRelayed) == "" {
 			return f(c, req)
 		}
-		return mux.AwaitLeader(req, LeaderWait, func() *protocol.Command { return f(c, req) })
+		return mux.AwaitLeader(Forward{From: c, Req: req}, func() *protocol.Command { return f(c, req) })
 	}
 }
 
 // ByLeader returns a processor that answers with the leader's answer, and falls back to f.
 func (mux *Mux) ByLeader(f Processor) Processor {
 	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
-		if resp := mux.AskLeader(req); resp != nil {
+		if resp := mux.AskLeader(Forward{From: c, Req: req}); resp != nil {
 			return resp
 		}
 		return f(c, req)

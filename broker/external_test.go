@@ -12,6 +12,7 @@ import (
 	"rmq/auth"
 	"rmq/broker/internal/slave"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/acl"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -23,7 +24,7 @@ const (
 
 // signedBy signs a request for a user whose password is its name.
 func signedBy(user string, req *protocol.Command) *protocol.Command {
-	auth.NewSigner(auth.Credentials{AccessKey: user, SecretKey: user}).Sign(req)
+	acl.NewSigner(auth.Credentials{AccessKey: user, SecretKey: user}).Sign(req)
 	return req
 }
 

@@ -4,11 +4,11 @@ import (
 	"slices"
 	"time"
 
-	"rmq/auth"
 	"rmq/broker/internal/metrics"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
 	"rmq/broker/internal/slave"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -80,7 +80,7 @@ var diagnoses = []protocol.RequestCode{
 }
 
 // checkSuspended checks a request again that was rejected during a suspension. why is set if it is still not served.
-func (b *Broker) checkSuspended(cs *rpc.Conn, r *rpc.Route, req *protocol.Command) (no *auth.Refusal, why error) {
+func (b *Broker) checkSuspended(cs *rpc.Conn, r *rpc.Route, req *protocol.Command) (no *acl.Refusal, why error) {
 	code := protocol.RequestCode(req.Code)
 	own := b.meta.OwnGuard()
 	mends := code == protocol.RequestUpdateBrokerConfig && b.reconfig.MayMend(req)
@@ -94,7 +94,7 @@ func (b *Broker) checkSuspended(cs *rpc.Conn, r *rpc.Route, req *protocol.Comman
 }
 
 // denies checks a request of tools or other nodes while authentication is off. It returns nil if the request may pass.
-func (b *Broker) denies(cs *rpc.Conn, right *auth.Right, req *protocol.Command) *auth.Refusal {
+func (b *Broker) denies(cs *rpc.Conn, right *acl.Right, req *protocol.Command) *acl.Refusal {
 	c := b.node.Conf()
 	if c.Authentication {
 		return nil
@@ -102,7 +102,7 @@ func (b *Broker) denies(cs *rpc.Conn, right *auth.Right, req *protocol.Command) 
 	if right.ForNodes() {
 		return c.CheckNode(req, "")
 	}
-	admins := auth.AnonymousAdmins{From: c.AnonymousAdminFrom, Nodes: b.trustedNodes}
+	admins := acl.AnonymousAdmins{From: c.AnonymousAdminFrom, Nodes: b.trustedNodes}
 	no := admins.Check(right, req, cs.User.From)
 	if no != nil && c.FromNode(req) {
 		return nil // a node may send everything, as where users are required
@@ -114,11 +114,11 @@ func (b *Broker) denies(cs *rpc.Conn, right *auth.Right, req *protocol.Command) 
 // of 4.x do not sign their requests.
 func (b *Broker) asStockSlave(cs *rpc.Conn, req *protocol.Command) bool {
 	from := cs.User.From
-	return slave.AsksForTable(req) && from != auth.Hidden && b.node.TLS.ApacheAt(from)
+	return slave.AsksForTable(req) && from != acl.Hidden && b.node.TLS.ApacheAt(from)
 }
 
 // deny refuses a request whose sender may not send it.
-func (b *Broker) deny(cs *rpc.Conn, req *protocol.Command, no *auth.Refusal) {
+func (b *Broker) deny(cs *rpc.Conn, req *protocol.Command, no *acl.Refusal) {
 	b.denied.Add(1)
 	if b.denials.Due(cs.Peer.Addr().String() + no.Remark) {
 		b.node.Log.Warn("access denied",

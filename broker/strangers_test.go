@@ -15,6 +15,7 @@ import (
 	"rmq/auth"
 	"rmq/broker/internal/rpc"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -77,7 +78,7 @@ func TestNodeSecretChanges(t *testing.T) {
 	b, _ := startSmall(t, `innerClientAuthenticationCredentials={"accessKey":"node","secretKey":"right"}`)
 	change := func(secret string) *protocol.Command {
 		req := withBody(request(protocol.RequestUpdateAndCreateSubscriptionGroup), `{"groupName":"G"}`)
-		auth.NewSigner(auth.Credentials{AccessKey: "node", SecretKey: secret}).Sign(req)
+		acl.NewSigner(auth.Credentials{AccessKey: "node", SecretKey: secret}).Sign(req)
 		return req
 	}
 	far := connectFrom(t, b, "192.0.2.7")

@@ -3,13 +3,13 @@ package broker
 import (
 	"context"
 
-	"rmq/auth"
 	"rmq/broker/internal/convert"
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/restore"
 	"rmq/broker/internal/rpc"
 	"rmq/engine/storetool"
 	"rmq/internal/base/vfs"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 )
 
@@ -61,8 +61,8 @@ func SupportedCodes() (answered, refused []protocol.RequestCode) {
 }
 
 // Rights returns the right that each request needs.
-func Rights() map[protocol.RequestCode]auth.Right {
-	all := map[protocol.RequestCode]auth.Right{}
+func Rights() map[protocol.RequestCode]acl.Right {
+	all := map[protocol.RequestCode]acl.Right{}
 	blank().mux.Routes.Each(func(code protocol.RequestCode, r *rpc.Route) {
 		if r.Refusal == nil {
 			all[code] = r.Right

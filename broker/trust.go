@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"net/netip"
 
-	"rmq/auth"
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/rpc"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 )
 
@@ -34,7 +34,7 @@ func (b *Broker) Admit(from netip.Addr) error {
 }
 
 // deniesAddress checks the address of a connection, and of the client that it forwards for.
-func (b *Broker) deniesAddress(cs *rpc.Conn, c *Config, req *protocol.Command) *auth.Refusal {
+func (b *Broker) deniesAddress(cs *rpc.Conn, c *Config, req *protocol.Command) *acl.Refusal {
 	claimed := cs.ClaimedAddr()
 	judged := rpc.Judged{Conf: c, Peer: cs.Peer.Addr(), Claimed: claimed}
 	if cs.Admitted == judged {
@@ -47,5 +47,5 @@ func (b *Broker) deniesAddress(cs *rpc.Conn, c *Config, req *protocol.Command) *
 	if err == nil || c.FromNode(req) {
 		return nil
 	}
-	return &auth.Refusal{Remark: err.Error(), Why: err.Error()}
+	return &acl.Refusal{Remark: err.Error(), Why: err.Error()}
 }

@@ -16,6 +16,7 @@ import (
 	"rmq/broker/internal/slave"
 	"rmq/client"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -205,7 +206,7 @@ func TestFirstUserOfGroup(t *testing.T) {
 		return b
 	}
 	b := start()
-	require.NoError(t, b.Users.Change(func(t *auth.Table) (*auth.Table, error) { return t.DeleteUser("nobody") }))
+	require.NoError(t, b.Users.Change(func(t *acl.Table) (*acl.Table, error) { return t.DeleteUser("nobody") }))
 	require.NoError(t, stopBroker(b))
 	b = start(append(protected, `innerClientAuthenticationCredentials={"accessKey":"node","secretKey":"n"}`)...)
 	require.True(t, b.Users.Table().HasSuper())

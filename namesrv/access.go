@@ -7,13 +7,13 @@ import (
 	"maps"
 	"slices"
 
-	"rmq/auth"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 
 // denies returns the reason why the peer of c may not send req, which needs right. It returns nil if the peer may.
-func (n *NameServer) denies(c *remoting.Conn, right *auth.Right, req *protocol.Command) *auth.Refusal {
+func (n *NameServer) denies(c *remoting.Conn, right *acl.Right, req *protocol.Command) *acl.Refusal {
 	if isExternal(c) {
 		return n.deniesExternal(c, right, req)
 	}
@@ -35,7 +35,7 @@ func (n *NameServer) denies(c *remoting.Conn, right *auth.Right, req *protocol.C
 	}
 
 	// No users are required, so the peer's address decides.
-	admins := auth.AnonymousAdmins{From: cfg.AnonymousAdminFrom}
+	admins := acl.AnonymousAdmins{From: cfg.AnonymousAdminFrom}
 	keys, _ := cfg.NodeConfig.Keys() // the review has checked them
 	switch {
 	case keys.Requires():

@@ -11,6 +11,7 @@ import (
 	"rmq/auth"
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -29,7 +30,7 @@ func TestOnlyNodesRegister(t *testing.T) {
 	f := newFixture(t, `innerClientAuthenticationCredentials={"accessKey":"nodes","secretKey":"s3cret"}`+"\n"+
 		`formerNodeCredentials={"accessKey":"nodes","secretKey":"0ld"}`, nil)
 	signed := func(key, secret, nonce string, req *protocol.Command) *protocol.Command {
-		s := auth.NewSigner(auth.Credentials{AccessKey: key, SecretKey: secret})
+		s := acl.NewSigner(auth.Credentials{AccessKey: key, SecretKey: secret})
 		s.Nonce = nonce
 		s.Sign(req)
 		return req
@@ -116,7 +117,7 @@ func TestNodeSecretChanges(t *testing.T) {
 	f := newFixture(t, `innerClientAuthenticationCredentials={"accessKey":"node","secretKey":"right"}`, nil)
 	for secret, want := range map[string]protocol.ResponseCode{"wrong": protocol.ResponseNoPermission, "right": protocol.ResponseSuccess} {
 		req := request(protocol.RequestDeleteTopicInNameServer, "", "topic", "A")
-		auth.NewSigner(auth.Credentials{AccessKey: "node", SecretKey: secret}).Sign(req)
+		acl.NewSigner(auth.Credentials{AccessKey: "node", SecretKey: secret}).Sign(req)
 		require.EqualValues(t, want, call(t, f.dialFrom("192.0.2.7"), req).Code, secret)
 	}
 }
@@ -152,7 +153,7 @@ func TestNoSuperUser(t *testing.T) {
 		require.NoError(t, n.Shutdown(t.Context()))
 	}
 	start(on)
-	require.Contains(t, log.String(), auth.NoSuper)
+	require.Contains(t, log.String(), acl.NoSuper)
 	log.Reset()
 	first := on + "\n" + `initAuthenticationUser={"username":"root","password":"p"}`
 	start(first)

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/auth"
 	"rmq/internal/server/reach"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -49,7 +49,7 @@ var ofClients = []protocol.RequestCode{
 }
 
 // deniesAddress rejects a request that only the address of its sender could admit.
-func (n *NameServer) deniesAddress(c *remoting.Conn, cfg *Config, right *auth.Right, req *protocol.Command) *auth.Refusal {
+func (n *NameServer) deniesAddress(c *remoting.Conn, cfg *Config, right *acl.Right, req *protocol.Command) *acl.Refusal {
 	from := c.RemoteAddr().Addr().Unmap()
 	code := protocol.RequestCode(req.Code)
 	if from.IsLoopback() || code == protocol.RequestGetNonce || cfg.Authentication && !right.ForNodes() {
@@ -61,23 +61,23 @@ func (n *NameServer) deniesAddress(c *remoting.Conn, cfg *Config, right *auth.Ri
 	case err == nil && !guarded, cfg.FromNode(req):
 		return nil
 	case guarded:
-		admins, _ := auth.ParseNetworks(cfg.AnonymousAdminFrom) // they were reviewed
+		admins, _ := acl.ParseNetworks(cfg.AnonymousAdminFrom) // they were reviewed
 		if own := (reach.Policy{NoPrivate: true, Networks: admins}); own.Admits(from) {
 			return nil
 		}
 		const why = "users are required, so a broker of another host must prove that it belongs here: " +
 			"give all nodes the same innerClientAuthenticationCredentials"
-		return &auth.Refusal{Remark: "access denied: " + why, Why: why}
+		return &acl.Refusal{Remark: "access denied: " + why, Why: why}
 	case slices.Contains(ofClients, code) && n.routes.serves(from, req.GetString("topic")):
 		return nil
 	}
-	return &auth.Refusal{Remark: err.Error(), Why: err.Error()}
+	return &acl.Refusal{Remark: err.Error(), Why: err.Error()}
 }
 
 // audienceOf returns the addresses that a registering broker serves. Apache and earlier releases serve all, and are found from
 // outside if their address shows that they are meant to be.
 func audienceOf(req *protocol.Command, h *protocol.RegisterBrokerHeader) *reach.Policy {
-	var told auth.NodeConfig
+	var told acl.NodeConfig
 	if served := req.GetString(reach.Key); served != "" {
 		told.AnonymousClientsFrom = strings.Split(served, ";")
 	} else if at, err := netip.ParseAddrPort(h.BrokerAddr); h.ExternalAddress != "" || err == nil && !reach.IsPrivate(at.Addr()) {

@@ -7,6 +7,7 @@ import (
 
 	"rmq/auth"
 	"rmq/internal/server/reach"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 )
 
@@ -53,7 +54,7 @@ func TestPublicBrokerRegisters(t *testing.T) {
 	}
 	f := newFixture(t, `innerClientAuthenticationCredentials={"accessKey":"nodes","secretKey":"s3cret"}`, nil)
 	req := register("a", publicHost+":10911")
-	auth.NewSigner(auth.Credentials{AccessKey: "nodes", SecretKey: "s3cret"}).Sign(req)
+	acl.NewSigner(auth.Credentials{AccessKey: "nodes", SecretKey: "s3cret"}).Sign(req)
 	require.NoError(t, call(t, f.dialFrom(publicHost), req).Err())
 }
 

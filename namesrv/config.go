@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"rmq/auth"
 	"rmq/internal/base/config"
 	"rmq/internal/server/daemon"
+	"rmq/internal/wire/acl"
 )
 
 // Config has the settings of a namesrv.properties. The tags give the Java property names. A Config that
@@ -45,7 +45,7 @@ type Config struct {
 
 	daemon.Config
 	daemon.TLSClientConfig // of the console
-	auth.AccessConfig
+	acl.AccessConfig
 }
 
 // Settings are the values of all keys of a name server, each with its origin.
@@ -120,7 +120,7 @@ const (
 func keys() *config.Keys[Config] {
 	return config.KeysOf(config.Spec[Config]{
 		Inert:  inert,
-		Guards: auth.Guards,
+		Guards: acl.Guards,
 		Protection: func(c *Config) config.Protection {
 			return daemon.Demands(&c.TLSConfig, c.Authentication, c.Authorization)
 		},

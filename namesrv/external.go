@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"rmq/auth"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -21,10 +21,10 @@ func isExternal(c *remoting.Conn) bool {
 }
 
 // deniesExternal is denies for the external port, which answers only queries, whoever signs the request.
-func (n *NameServer) deniesExternal(c *remoting.Conn, right *auth.Right, req *protocol.Command) *auth.Refusal {
+func (n *NameServer) deniesExternal(c *remoting.Conn, right *acl.Right, req *protocol.Command) *acl.Refusal {
 	needs, _ := right.Needs(nil, req) // the rights of changes name the cluster, which cannot fail
-	if right.ForNodes() || slices.ContainsFunc(needs, auth.Need.Changes) {
-		return &auth.Refusal{
+	if right.ForNodes() || slices.ContainsFunc(needs, acl.Need.Changes) {
+		return &acl.Refusal{
 			Remark: fmt.Sprintf("externalListenPort takes no registrations and no changes: "+
 				"send %s to the listenPort of this name server", protocol.RequestCode(req.Code)),
 			Why: "externalListenPort takes no registrations and no changes",

@@ -12,6 +12,7 @@ import (
 
 	"rmq/auth"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -137,7 +138,7 @@ func TestExternalPortChangesNothing(t *testing.T) {
 		GET_ALL_TOPIC_LIST_FROM_NAMESERVER GET_TOPICS_BY_CLUSTER GET_SYSTEM_TOPIC_LIST_FROM_NS GET_UNIT_TOPIC_LIST
 		GET_HAS_UNIT_SUB_TOPIC_LIST GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST AUTH_GET_USER AUTH_LIST_USER AUTH_GET_ACL AUTH_LIST_ACL CHECK_ACL
 		GET_KV_CONFIG GET_KVLIST_BY_NAMESPACE GET_NAMESRV_CONFIG GET_HEALTH`)
-	node := auth.NewSigner(auth.Credentials{AccessKey: "node", SecretKey: "secret"})
+	node := acl.NewSigner(auth.Credentials{AccessKey: "node", SecretKey: "secret"})
 	for _, keys := range []string{"", "anonymousAdminFrom=*", `innerClientAuthenticationCredentials={"accessKey":"node","secretKey":"secret"}`} {
 		f := newFixture(t, externalPort+keys, nil)
 		registration := register("a", "10.0.0.1:10911")
@@ -167,7 +168,7 @@ func TestExternalPortHidesAddresses(t *testing.T) {
 authenticationEnabled=true
 authorizationEnabled=true`, nil)
 	signed := func(name string, req *protocol.Command) *protocol.Command {
-		auth.NewSigner(auth.Credentials{AccessKey: name, SecretKey: "secret"}).Sign(req)
+		acl.NewSigner(auth.Credentials{AccessKey: name, SecretKey: "secret"}).Sign(req)
 		return req
 	}
 	for _, req := range []*protocol.Command{

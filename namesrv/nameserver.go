@@ -14,7 +14,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/auth"
 	"rmq/internal/base/host"
 	"rmq/internal/base/run"
 	"rmq/internal/base/vfs"
@@ -22,6 +21,7 @@ import (
 	"rmq/internal/server/health"
 	"rmq/internal/server/reach"
 	"rmq/internal/server/witness"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -209,7 +209,7 @@ func build(ctx context.Context, o Options) (*NameServer, error) {
 }
 
 // Users returns the users who may send requests when authentication is on.
-func (n *NameServer) Users() *auth.Table {
+func (n *NameServer) Users() *acl.Table {
 	return n.users.Table()
 }
 
@@ -379,9 +379,9 @@ func (n *NameServer) later(c *remoting.Conn, req *protocol.Command) *protocol.Co
 type handler NameServer
 
 func (h *handler) Opened(c *remoting.Conn) {
-	user := auth.Session{From: c.RemoteAddr().Addr()}
+	user := acl.Session{From: c.RemoteAddr().Addr()}
 	if isExternal(c) {
-		user.From = auth.Hidden
+		user.From = acl.Hidden
 	}
 	c.SetState(&session{user: user})
 }
@@ -416,7 +416,7 @@ func (h *handler) Serve(c *remoting.Conn, req *protocol.Command) {
 }
 
 // deny refuses a request whose sender may not send it.
-func (n *NameServer) deny(c *remoting.Conn, req *protocol.Command, no *auth.Refusal) {
+func (n *NameServer) deny(c *remoting.Conn, req *protocol.Command, no *acl.Refusal) {
 	denial := c.RemoteAddr().Addr().String() + no.Remark
 	if n.denials.Due(denial) {
 		n.log.Warn("access denied",

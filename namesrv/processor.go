@@ -10,12 +10,12 @@ import (
 	"strings"
 	"time"
 
-	"rmq/auth"
 	"rmq/internal/base/config"
 	"rmq/internal/base/vfs"
 	"rmq/internal/disk/bakfile"
 	"rmq/internal/server/health"
 	"rmq/internal/server/witness"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"
 	"rmq/internal/wire/retire"
 	"rmq/remoting/protocol"
@@ -37,56 +37,56 @@ func parsed[H any](f func(n *NameServer, c *remoting.Conn, req *protocol.Command
 
 // row describes a kind of request: the right that its sender needs, and its processor.
 type row struct {
-	right   auth.Right
+	right   acl.Right
 	process processor
 }
 
 // processors are all requests that a name server answers
 // (org.apache.rocketmq.namesrv.processor.DefaultRequestProcessor, ClientRequestProcessor).
 var processors = map[protocol.RequestCode]row{
-	protocol.RequestRegisterBroker:       {auth.Node, parsed((*NameServer).registerBroker)},
-	protocol.RequestUnregisterBroker:     {auth.Node, parsed((*NameServer).unregisterBroker)},
-	protocol.RequestQueryDataVersion:     {auth.Node, parsed((*NameServer).queryDataVersion)},
-	protocol.RequestBrokerHeartbeat:      {auth.Node, parsed((*NameServer).brokerHeartbeat)},
-	protocol.RequestPollWitness:          {auth.Node, parsed((*NameServer).pollWitness)},
-	protocol.RequestClaimTicket:          {auth.Node, parsed((*NameServer).claimTicket)},
-	protocol.RequestGetNonce:             {auth.Anyone, (*NameServer).answerNonce},
-	protocol.RequestGetBrokerMemberGroup: {auth.Cluster(auth.Get), parsed((*NameServer).brokerMemberGroup)},
+	protocol.RequestRegisterBroker:       {acl.Node, parsed((*NameServer).registerBroker)},
+	protocol.RequestUnregisterBroker:     {acl.Node, parsed((*NameServer).unregisterBroker)},
+	protocol.RequestQueryDataVersion:     {acl.Node, parsed((*NameServer).queryDataVersion)},
+	protocol.RequestBrokerHeartbeat:      {acl.Node, parsed((*NameServer).brokerHeartbeat)},
+	protocol.RequestPollWitness:          {acl.Node, parsed((*NameServer).pollWitness)},
+	protocol.RequestClaimTicket:          {acl.Node, parsed((*NameServer).claimTicket)},
+	protocol.RequestGetNonce:             {acl.Anyone, (*NameServer).answerNonce},
+	protocol.RequestGetBrokerMemberGroup: {acl.Cluster(acl.Get), parsed((*NameServer).brokerMemberGroup)},
 
-	protocol.RequestGetRouteInfoByTopic:           {auth.Topic("topic", auth.Route), parsed((*NameServer).routeInfo)},
-	protocol.RequestGetBrokerClusterInfo:          {auth.Cluster(auth.Get), (*NameServer).clusterInfo},
-	protocol.RequestGetAllTopicListFromNameServer: {auth.Cluster(auth.Get | auth.List), (*NameServer).allTopics},
-	protocol.RequestGetTopicsByCluster:            {auth.Cluster(auth.Get | auth.List), parsed((*NameServer).topicsByCluster)},
-	protocol.RequestGetSystemTopicListFromNS:      {auth.Cluster(auth.Get | auth.List), (*NameServer).systemTopics},
-	protocol.RequestGetUnitTopicList:              {auth.Cluster(auth.Get | auth.List), (*NameServer).unitTopics},
-	protocol.RequestGetHasUnitSubTopicList:        {auth.Cluster(auth.Get | auth.List), (*NameServer).unitSubTopics},
-	protocol.RequestGetHasUnitSubUnunitTopicList:  {auth.Cluster(auth.Get | auth.List), (*NameServer).ordinaryUnitSubTopics},
-	protocol.RequestRegisterTopicInNameServer:     {auth.Cluster(auth.Update), parsed((*NameServer).registerTopic)},
-	protocol.RequestDeleteTopicInNameServer:       {auth.Cluster(auth.Update), parsed((*NameServer).deleteTopic)},
-	protocol.RequestWipeWritePermOfBroker:         {auth.Cluster(auth.Update), parsed((*NameServer).setWritePerm)},
-	protocol.RequestAddWritePermOfBroker:          {auth.Cluster(auth.Update), parsed((*NameServer).setWritePerm)},
+	protocol.RequestGetRouteInfoByTopic:           {acl.Topic("topic", acl.Route), parsed((*NameServer).routeInfo)},
+	protocol.RequestGetBrokerClusterInfo:          {acl.Cluster(acl.Get), (*NameServer).clusterInfo},
+	protocol.RequestGetAllTopicListFromNameServer: {acl.Cluster(acl.Get | acl.List), (*NameServer).allTopics},
+	protocol.RequestGetTopicsByCluster:            {acl.Cluster(acl.Get | acl.List), parsed((*NameServer).topicsByCluster)},
+	protocol.RequestGetSystemTopicListFromNS:      {acl.Cluster(acl.Get | acl.List), (*NameServer).systemTopics},
+	protocol.RequestGetUnitTopicList:              {acl.Cluster(acl.Get | acl.List), (*NameServer).unitTopics},
+	protocol.RequestGetHasUnitSubTopicList:        {acl.Cluster(acl.Get | acl.List), (*NameServer).unitSubTopics},
+	protocol.RequestGetHasUnitSubUnunitTopicList:  {acl.Cluster(acl.Get | acl.List), (*NameServer).ordinaryUnitSubTopics},
+	protocol.RequestRegisterTopicInNameServer:     {acl.Cluster(acl.Update), parsed((*NameServer).registerTopic)},
+	protocol.RequestDeleteTopicInNameServer:       {acl.Cluster(acl.Update), parsed((*NameServer).deleteTopic)},
+	protocol.RequestWipeWritePermOfBroker:         {acl.Cluster(acl.Update), parsed((*NameServer).setWritePerm)},
+	protocol.RequestAddWritePermOfBroker:          {acl.Cluster(acl.Update), parsed((*NameServer).setWritePerm)},
 
-	protocol.RequestAuthCreateUser: {auth.SuperUser, (*NameServer).later},
-	protocol.RequestAuthUpdateUser: {auth.SuperUser, (*NameServer).later},
-	protocol.RequestAuthDeleteUser: {auth.SuperUser, (*NameServer).later},
-	protocol.RequestAuthGetUser:    {auth.Cluster(auth.Get), (*NameServer).answerUsers},
-	protocol.RequestAuthListUser:   {auth.Cluster(auth.Get), (*NameServer).answerUsers},
-	protocol.RequestAuthCreateACL:  {auth.SuperUser, (*NameServer).later},
-	protocol.RequestAuthUpdateACL:  {auth.SuperUser, (*NameServer).later},
-	protocol.RequestAuthDeleteACL:  {auth.SuperUser, (*NameServer).later},
-	protocol.RequestAuthGetACL:     {auth.Cluster(auth.Get), (*NameServer).answerUsers},
-	protocol.RequestCheckACL:       {auth.Explain, (*NameServer).checkACL},
-	protocol.RequestAuthListACL:    {auth.Cluster(auth.Get), (*NameServer).answerUsers},
+	protocol.RequestAuthCreateUser: {acl.SuperUser, (*NameServer).later},
+	protocol.RequestAuthUpdateUser: {acl.SuperUser, (*NameServer).later},
+	protocol.RequestAuthDeleteUser: {acl.SuperUser, (*NameServer).later},
+	protocol.RequestAuthGetUser:    {acl.Cluster(acl.Get), (*NameServer).answerUsers},
+	protocol.RequestAuthListUser:   {acl.Cluster(acl.Get), (*NameServer).answerUsers},
+	protocol.RequestAuthCreateACL:  {acl.SuperUser, (*NameServer).later},
+	protocol.RequestAuthUpdateACL:  {acl.SuperUser, (*NameServer).later},
+	protocol.RequestAuthDeleteACL:  {acl.SuperUser, (*NameServer).later},
+	protocol.RequestAuthGetACL:     {acl.Cluster(acl.Get), (*NameServer).answerUsers},
+	protocol.RequestCheckACL:       {acl.Explain, (*NameServer).checkACL},
+	protocol.RequestAuthListACL:    {acl.Cluster(acl.Get), (*NameServer).answerUsers},
 
-	protocol.RequestGetHealth:    {auth.Cluster(auth.Get), (*NameServer).answerHealth},
-	protocol.RequestForgetBroker: {auth.Cluster(auth.Update), parsed((*NameServer).forgetBroker)},
+	protocol.RequestGetHealth:    {acl.Cluster(acl.Get), (*NameServer).answerHealth},
+	protocol.RequestForgetBroker: {acl.Cluster(acl.Update), parsed((*NameServer).forgetBroker)},
 
-	protocol.RequestPutKVConfig:            {auth.Cluster(auth.Update), (*NameServer).later},
-	protocol.RequestDeleteKVConfig:         {auth.Cluster(auth.Update), (*NameServer).later},
-	protocol.RequestGetKVConfig:            {auth.Cluster(auth.Get), parsed((*NameServer).kvConfig)},
-	protocol.RequestGetKVListByNamespace:   {auth.Cluster(auth.Get), parsed((*NameServer).kvList)},
-	protocol.RequestUpdateNameServerConfig: {auth.Cluster(auth.Update), (*NameServer).later},
-	protocol.RequestGetNameServerConfig:    {auth.Cluster(auth.Get), parsed((*NameServer).config)},
+	protocol.RequestPutKVConfig:            {acl.Cluster(acl.Update), (*NameServer).later},
+	protocol.RequestDeleteKVConfig:         {acl.Cluster(acl.Update), (*NameServer).later},
+	protocol.RequestGetKVConfig:            {acl.Cluster(acl.Get), parsed((*NameServer).kvConfig)},
+	protocol.RequestGetKVListByNamespace:   {acl.Cluster(acl.Get), parsed((*NameServer).kvList)},
+	protocol.RequestUpdateNameServerConfig: {acl.Cluster(acl.Update), (*NameServer).later},
+	protocol.RequestGetNameServerConfig:    {acl.Cluster(acl.Get), parsed((*NameServer).config)},
 }
 
 // SupportedCodes lists the requests that a name server answers, in no order.
@@ -95,8 +95,8 @@ func SupportedCodes() []protocol.RequestCode {
 }
 
 // Rights returns the right that is needed for each request that a name server answers.
-func Rights() map[protocol.RequestCode]auth.Right {
-	all := map[protocol.RequestCode]auth.Right{}
+func Rights() map[protocol.RequestCode]acl.Right {
+	all := map[protocol.RequestCode]acl.Right{}
 	for code, r := range processors {
 		all[code] = r.right
 	}
@@ -128,7 +128,7 @@ func succeed(req *protocol.Command, header, body any) *protocol.Command {
 // session is the state of a connection. Only the connection's reader uses it.
 type session struct {
 	peer peer
-	user auth.Session
+	user acl.Session
 	// audit logs the current request with its answer; nil: it is not logged.
 	audit func(resp *protocol.Command)
 }

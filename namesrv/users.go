@@ -6,23 +6,23 @@ import (
 	"path"
 	"sync"
 
-	"rmq/auth"
 	"rmq/internal/base/vfs"
 	"rmq/internal/disk/bakfile"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 
-// users has the users of this name server, which are separate from those of brokers. It implements [auth.Users].
+// users has the users of this name server, which are separate from those of brokers. It implements [acl.Users].
 // Safe for concurrent use.
 type users struct {
 	fs    vfs.FS
 	file  string         // beside the key-value pairs
 	conf  func() *Config // returns the current configuration
-	guard auth.Guard
+	guard acl.Guard
 
 	mu    sync.Mutex // held while the file is written
-	table *auth.Table
+	table *acl.Table
 }
 
 // loadUsers reads users.json, which is in the directory of kvConfigPath, and puts the rules in force.
@@ -30,11 +30,11 @@ func loadUsers(fsys vfs.FS, conf func() *Config, log *slog.Logger) (*users, erro
 	u := &users{
 		fs:    fsys,
 		conf:  conf,
-		table: &auth.Table{},
+		table: &acl.Table{},
 		file:  path.Join(path.Dir(conf().KVConfigPath), "users.json"),
 	}
 	_, err := bakfile.Load(fsys, u.file, func(text []byte) error {
-		t, err := auth.ParseTable(text)
+		t, err := acl.ParseTable(text)
 		if err == nil {
 			u.table = t
 		}
@@ -46,19 +46,19 @@ func loadUsers(fsys vfs.FS, conf func() *Config, log *slog.Logger) (*users, erro
 
 	// If the table has no super user, the user from the configuration becomes one.
 	old := u.table
-	addFirst := func(t *auth.Table) (*auth.Table, error) {
+	addFirst := func(t *acl.Table) (*acl.Table, error) {
 		return conf().WithFirstUser(t), nil
 	}
 	if err := u.Change(addFirst); err != nil {
 		return nil, err
 	}
 	if u.table != old {
-		log.Warn(auth.MadeFirst)
+		log.Warn(acl.MadeFirst)
 	}
 
 	u.enforce()
 	if u.Required() && !u.table.HasSuper() {
-		log.Warn(auth.NoSuper)
+		log.Warn(acl.NoSuper)
 	}
 	return u, nil
 }
@@ -70,7 +70,7 @@ func (u *users) enforce() {
 	u.guard.Set(u.conf().Rules("", u.table))
 }
 
-func (u *users) Table() *auth.Table {
+func (u *users) Table() *acl.Table {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.table
@@ -80,7 +80,7 @@ func (u *users) Required() bool {
 	return u.guard.Rules() != nil
 }
 
-func (u *users) Change(f func(t *auth.Table) (*auth.Table, error)) error {
+func (u *users) Change(f func(t *acl.Table) (*acl.Table, error)) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	next, err := f(u.table)
@@ -97,7 +97,7 @@ func (u *users) Change(f func(t *auth.Table) (*auth.Table, error)) error {
 
 // answerUsers serves a request about users or policies: a query on the connection's reader, a change on the writer.
 func (n *NameServer) answerUsers(_ *remoting.Conn, req *protocol.Command) *protocol.Command {
-	server := auth.Server{Nodes: &n.settings.Load().Get().NodeConfig}
+	server := acl.Server{Nodes: &n.settings.Load().Get().NodeConfig}
 	resp, err := server.Answer(req, n.users)
 	if err != nil {
 		return n.done(req, err)

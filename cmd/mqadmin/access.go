@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/auth"
 	"rmq/internal/front/overview"
 	"rmq/internal/server/attribute"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 )
 
@@ -326,8 +326,8 @@ func (r aclRow) isFor(resource string) bool {
 
 // names reports whether r is a policy for a resource, however its type is spelled.
 func (r aclRow) names(resource string) bool {
-	wanted, err := auth.ParseResource(resource)
-	has, _ := auth.ParseResource(r.Resource) // the server has parsed it before
+	wanted, err := acl.ParseResource(resource)
+	has, _ := acl.ParseResource(r.Resource) // the server has parsed it before
 	return err == nil && has == wanted
 }
 

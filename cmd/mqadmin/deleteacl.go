@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/auth"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 )
 
@@ -66,11 +66,11 @@ func planDeletions(t *tool, subject, list string, have []aclRow) (all []protocol
 			return nil, fmt.Errorf("nothing is changed: %s has no policy for %s, but %s: delete that, or add one with createAcl -d Deny",
 				subject, resource, have[other].policy())
 		case i < 0:
-			if _, err := auth.ParseResource(resource); err != nil {
+			if _, err := acl.ParseResource(resource); err != nil {
 				return nil, err
 			}
 			t.note("%s had no such policy", subject)
-		case have[i].Type != protocol.PolicyCustom || have[i].Decision != auth.Allow.String():
+		case have[i].Type != protocol.PolicyCustom || have[i].Decision != acl.Allow.String():
 			header.PolicyType = have[i].Type // without a type, a default Allow would go too
 		}
 		if other >= 0 {
@@ -83,10 +83,10 @@ func planDeletions(t *tool, subject, list string, have []aclRow) (all []protocol
 
 // allowsSomeOf reports whether r allows something on a name that a resource matches, or was meant to.
 func (r aclRow) allowsSomeOf(resource string) bool {
-	a, err := auth.ParseResource(resource)
-	b, _ := auth.ParseResource(r.Resource) // the server has parsed it before
-	overlaps := func(a auth.Resource) bool {
+	a, err := acl.ParseResource(resource)
+	b, _ := acl.ParseResource(r.Resource) // the server has parsed it before
+	overlaps := func(a acl.Resource) bool {
 		return a.Matches(b.Type, []byte(b.Name)) || b.Matches(a.Type, []byte(a.Name))
 	}
-	return err == nil && slices.ContainsFunc(append(a.Intended(), a), overlaps) && r.Decision == auth.Allow.String()
+	return err == nil && slices.ContainsFunc(append(a.Intended(), a), overlaps) && r.Decision == acl.Allow.String()
 }

@@ -12,8 +12,8 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/auth"
 	"rmq/internal/base/config"
+	"rmq/internal/wire/acl"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -73,10 +73,10 @@ func (l listed) add(noun, name string) error {
 }
 
 // addUser checks the next user and its policies as a broker does.
-func (l listed) addUser(u protocol.UserInfo, acl protocol.ACLInfo) error {
-	table, err := new(auth.Table).CreateUser(u)
-	if err == nil && len(acl.Policies) > 0 {
-		_, err = table.PutACL(acl)
+func (l listed) addUser(u protocol.UserInfo, policies protocol.ACLInfo) error {
+	table, err := new(acl.Table).CreateUser(u)
+	if err == nil && len(policies.Policies) > 0 {
+		_, err = table.PutACL(policies)
 	}
 	if err != nil {
 		return fmt.Errorf("user %s: %w", u.Username, err)

@@ -9,9 +9,9 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"rmq/auth"
 	"rmq/cmd/internal/yamldocs"
 	"rmq/internal/base/config"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 )
 
@@ -23,11 +23,11 @@ type plainACL struct {
 }
 
 // plainAccount also takes a list for whiteRemoteAddress, as some guides write it.
-type plainAccount struct{ auth.PlainAccount }
+type plainAccount struct{ acl.PlainAccount }
 
 // UnmarshalYAML implements yaml.Unmarshaler.
 func (a *plainAccount) UnmarshalYAML(n *yaml.Node) error {
-	known := fieldNames(reflect.TypeFor[auth.PlainAccount](), "yaml")
+	known := fieldNames(reflect.TypeFor[acl.PlainAccount](), "yaml")
 	// The content of a mapping is key, value, key, value.
 	for i := 1; i < len(n.Content); i += 2 {
 		if key := n.Content[i-1]; key.Value != "<<" && !slices.Contains(known, key.Value) {

@@ -17,8 +17,8 @@ import (
 // wing, and from lower floors. So no wing both imports a folder and is imported by it.
 var floors = [][]string{
 	{"internal/base"},
-	{"internal/server", "message", "remoting"},
-	{"internal/disk", "auth"},
+	{"internal/server", "auth", "message", "remoting"},
+	{"internal/disk"},
 	{"internal/wire", "engine"},
 	{"internal/storeevents", "client", "namesrv", "replication"},
 	{"internal/replica", "internal/measure"},
@@ -78,7 +78,7 @@ var never = map[string][]string{
 	"rmq/internal/wire/filter":       {"rmq/internal/base/vfs", "rmq/internal/base/run", "rmq/internal/base/watermark", "rmq/internal/base/config", "rmq/message"},
 	"rmq/remoting/protocol":          {"rmq/internal/base/vfs", "rmq/internal/base/run", "rmq/internal/base/watermark", "rmq/internal/base/config", "rmq/message", "rmq/engine", "net"},
 	"rmq/engine/internal/mappedfile": {"rmq/message"},
-	"rmq/auth":                       {"rmq/message", "rmq/engine", "rmq/internal/base/vfs"},
+	"rmq/internal/wire/acl":          {"rmq/message", "rmq/engine", "rmq/internal/base/vfs"},
 	"rmq/engine":                     {"github.com/spf13", "github.com/HdrHistogram", "net/http"},
 	"rmq/engine/storetool":           {"github.com/spf13", "net/http"},
 	"rmq/internal/wire/remoting":     {"rmq/engine", "rmq/internal/base/vfs", "github.com/spf13", "net/http"},

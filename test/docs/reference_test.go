@@ -15,10 +15,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/auth"
 	"rmq/broker"
 	"rmq/internal/base/memory"
 	"rmq/internal/base/version"
+	"rmq/internal/wire/acl"
 	"rmq/namesrv"
 	"rmq/remoting/protocol"
 )
@@ -210,7 +210,7 @@ func requestRows(t *testing.T, shown map[string]*evidence) [][]string {
 }
 
 // needs says who may send a request: it asks the right what it makes of a request that has all fields.
-func needs(t *testing.T, r auth.Right) string {
+func needs(t *testing.T, r acl.Right) string {
 	t.Helper()
 	switch {
 	case !r.Valid():
@@ -237,7 +237,7 @@ func needs(t *testing.T, r auth.Right) string {
 	var texts []string
 	for _, n := range all {
 		want := ""
-		if n.Type != auth.ClusterResource {
+		if n.Type != acl.ClusterResource {
 			want = n.Type.String()
 		}
 		require.Equal(t, want, string(n.Name))

@@ -14,7 +14,7 @@ import (
 	"rmq/internal/lab/fault"
 	"rmq/internal/lab/ledger"
 	v2 "rmq/internal/wire/v2"
-	"rmq/test/client5"
+	"rmq/test/internal/client5"
 )
 
 // unreliable is a group whose members each have one message, and a reliable member that comes later.

@@ -18,7 +18,7 @@ import (
 	"rmq/internal/lab/fault"
 	"rmq/internal/lab/ledger"
 	v2 "rmq/internal/wire/v2"
-	"rmq/test/client5"
+	"rmq/test/internal/client5"
 )
 
 const (

@@ -22,7 +22,7 @@ import (
 	"rmq/message"
 	"rmq/namesrv"
 	"rmq/remoting/protocol"
-	"rmq/test/access"
+	"rmq/test/internal/access"
 )
 
 // Proves for every request that a broker or a name server answers who may send it: strangers, users with and without the right, a super user, nodes.

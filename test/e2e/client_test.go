@@ -12,7 +12,7 @@ import (
 
 	"rmq/client"
 	"rmq/internal/lab/labtest"
-	"rmq/test/goclient"
+	"rmq/test/internal/goclient"
 )
 
 // Proves that the Go client works with our brokers and name servers.

@@ -13,7 +13,7 @@ import (
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/sim"
 	"rmq/replication/modes"
-	"rmq/test/goclient"
+	"rmq/test/internal/goclient"
 )
 
 func TestMain(m *testing.M) {

@@ -17,7 +17,7 @@ import (
 	"rmq/client"
 	"rmq/internal/front/console"
 	"rmq/internal/lab/labtest"
-	"rmq/test/access"
+	"rmq/test/internal/access"
 )
 
 // Proves that the trace of a message, found by its id and by its key, shows the producer, the broker, and each attempt of each group with

@@ -17,7 +17,7 @@ import (
 	v2 "rmq/internal/wire/v2"
 	"rmq/remoting/protocol"
 	"rmq/replication/modes"
-	"rmq/test/client5"
+	"rmq/test/internal/client5"
 )
 
 // startWithGRPC starts a cluster whose first broker serves the gRPC port, and returns the address of that port.

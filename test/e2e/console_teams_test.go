@@ -21,7 +21,7 @@ import (
 	"rmq/internal/lab/sim"
 	"rmq/remoting/protocol"
 	"rmq/replication/modes"
-	"rmq/test/access"
+	"rmq/test/internal/access"
 )
 
 // teams is a cluster with access control. The users red and blue each have a topic with two messages, a trace, and a

@@ -19,7 +19,7 @@ import (
 	"rmq/internal/front/console"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/sim"
-	"rmq/test/goclient"
+	"rmq/test/internal/goclient"
 )
 
 // visitor reads the console of a cluster as a browser without scripts does.

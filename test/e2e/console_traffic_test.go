@@ -20,7 +20,7 @@ import (
 	"rmq/internal/lab/labtest"
 	"rmq/remoting/protocol"
 	"rmq/replication/modes"
-	"rmq/test/goclient"
+	"rmq/test/internal/goclient"
 )
 
 // Proves in Chromium that the console of a real raft group shows its roles, its traffic and a consumer group at its quota.

@@ -19,7 +19,7 @@ import (
 	"rmq/message"
 	"rmq/remoting/protocol"
 	"rmq/replication/modes"
-	"rmq/test/goclient"
+	"rmq/test/internal/goclient"
 )
 
 // outside is a network on which only some addresses lead to a server. It implements [remoting.Dialer].

@@ -23,6 +23,7 @@ import (
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/sim"
 	"rmq/internal/server/certs/certtest"
+	"rmq/internal/wire/acl"
 	"rmq/message"
 	"rmq/remoting/protocol"
 	"rmq/replication/modes"
@@ -194,7 +195,7 @@ func addUser(t *testing.T, leader, entry *broker.Broker) {
 	for _, resource := range []string{"Topic:*", "Group:*"} {
 		policy.Entries = append(policy.Entries, protocol.PolicyEntryInfo{Resource: resource, Actions: []string{"Pub", "Sub"}, Decision: "Allow"})
 	}
-	add := func(table *auth.Table) (*auth.Table, error) {
+	add := func(table *acl.Table) (*acl.Table, error) {
 		if _, ok := table.User(app.AccessKey); ok {
 			return table, nil
 		}

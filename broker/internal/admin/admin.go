@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"rmq/auth"
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/delay"
 	"rmq/broker/internal/feature"
@@ -14,6 +13,7 @@ import (
 	"rmq/broker/internal/receive"
 	"rmq/broker/internal/rpc"
 	"rmq/broker/internal/stats"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 )
 
@@ -69,9 +69,9 @@ func New(
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
 	query := m.Family(rpc.FamilyQuery)
-	maySearch := auth.Topic("topic", auth.Sub|auth.Get)
+	maySearch := acl.Topic("topic", acl.Sub|acl.Get)
 	query(protocol.RequestQueryMessage, maySearch, m.Once(m.Current(rpc.Handle(svc.queryMessage)), noMessage))
-	query(protocol.RequestViewMessageByID, auth.TopicIfNamed("topic", auth.Sub|auth.Get), rpc.Handle(svc.viewMessage))
+	query(protocol.RequestViewMessageByID, acl.TopicIfNamed("topic", acl.Sub|acl.Get), rpc.Handle(svc.viewMessage))
 	m.ReadsAtOffset(protocol.RequestViewMessageByID)
 
 	svc.topicRoutes(m)
@@ -82,24 +82,24 @@ func (svc *Service) Routes(m *rpc.Mux) {
 
 func (svc *Service) topicRoutes(m *rpc.Mux) {
 	var (
-		mayGet       = auth.Topic("topic", auth.Get)
-		mayCreate    = auth.Topic("topic", auth.Create)
-		mayList      = auth.Cluster(auth.Get | auth.List)
-		mayClean     = auth.Cluster(auth.Update)
-		mayReadQueue = auth.Every(mayGet, auth.GroupIfNamed("consumerGroup", auth.Get))
+		mayGet       = acl.Topic("topic", acl.Get)
+		mayCreate    = acl.Topic("topic", acl.Create)
+		mayList      = acl.Cluster(acl.Get | acl.List)
+		mayClean     = acl.Cluster(acl.Update)
+		mayReadQueue = acl.Every(mayGet, acl.GroupIfNamed("consumerGroup", acl.Get))
 	)
 	admin := m.Family(rpc.FamilyAdmin)
 	admin(protocol.RequestUpdateAndCreateTopic, mayCreate, m.Leading(rpc.Timed(svc.topicTimes, svc.updateTopic)))
-	admin(protocol.RequestUpdateAndCreateTopicList, auth.CreateTopics, m.Leading(rpc.Timed(svc.topicTimes, svc.updateTopicList)))
-	admin(protocol.RequestDeleteTopicInBroker, auth.Topic("topic", auth.Delete), m.Relayed(rpc.Handle(svc.deleteTopic)))
-	admin(protocol.RequestDeleteTopicList, auth.DeleteTopics, m.Relayed(rpc.Handle(svc.deleteTopicList)))
+	admin(protocol.RequestUpdateAndCreateTopicList, acl.CreateTopics, m.Leading(rpc.Timed(svc.topicTimes, svc.updateTopicList)))
+	admin(protocol.RequestDeleteTopicInBroker, acl.Topic("topic", acl.Delete), m.Relayed(rpc.Handle(svc.deleteTopic)))
+	admin(protocol.RequestDeleteTopicList, acl.DeleteTopics, m.Relayed(rpc.Handle(svc.deleteTopicList)))
 	admin(protocol.RequestGetPendingMessages, mayCount, rpc.Handle(svc.pendingMessages))
 	admin(protocol.RequestGetAllTopicConfig, mayList, rpc.Handle(svc.allTopics))
 	admin(protocol.RequestGetTopicConfig, mayReadTopic, rpc.Handle(svc.topicConfig))
 	admin(protocol.RequestGetTopicStatsInfo, mayGet, m.Current(rpc.Handle(svc.topicStats)))
 	admin(protocol.RequestGetSystemTopicListFromBroker, mayList, rpc.Handle(svc.systemTopics))
 	admin(protocol.RequestQueryTopicConsumeByWho, mayGet, rpc.Handle(svc.consumedByWho))
-	admin(protocol.RequestQueryConsumeTimeSpan, rpc.GroupAndTopic("group", auth.Get), m.Once(m.Current(rpc.Handle(svc.consumeTimeSpan)), noTimeSpan))
+	admin(protocol.RequestQueryConsumeTimeSpan, rpc.GroupAndTopic("group", acl.Get), m.Once(m.Current(rpc.Handle(svc.consumeTimeSpan)), noTimeSpan))
 	admin(protocol.RequestQueryConsumeQueue, mayReadQueue, m.Current(rpc.Handle(svc.queryConsumeQueue)))
 	admin(protocol.RequestCleanUnusedTopic, mayClean, m.Leading(rpc.Handle(svc.cleanUnusedTopics)))
 	admin(protocol.RequestCleanExpiredConsumeQueue, mayClean, rpc.Handle(svc.cleanExpiredQueues))
@@ -107,43 +107,43 @@ func (svc *Service) topicRoutes(m *rpc.Mux) {
 }
 
 func (svc *Service) groupRoutes(m *rpc.Mux) {
-	mayReadStats := auth.Every(
-		auth.Group("consumerGroup", auth.Get),
-		auth.TopicIfNamed("topic", auth.Get),
-		auth.TopicsIfNamed("topicList", ";", auth.Get),
+	mayReadStats := acl.Every(
+		acl.Group("consumerGroup", acl.Get),
+		acl.TopicIfNamed("topic", acl.Get),
+		acl.TopicsIfNamed("topicList", ";", acl.Get),
 	)
-	mayUpdate := rpc.GroupAndTopic("group", auth.Update)
+	mayUpdate := rpc.GroupAndTopic("group", acl.Update)
 	admin := m.Family(rpc.FamilyAdmin)
-	admin(protocol.RequestUpdateAndCreateSubscriptionGroup, auth.CreateGroup, m.Leading(rpc.Timed(svc.groupTimes, svc.updateGroup)))
-	admin(protocol.RequestUpdateAndCreateSubscriptionGroupList, auth.CreateGroups, m.Leading(rpc.Timed(svc.groupTimes, svc.updateGroupList)))
-	admin(protocol.RequestGetAllSubscriptionGroupConfig, auth.Cluster(auth.Get|auth.List), rpc.Handle(svc.allGroups))
+	admin(protocol.RequestUpdateAndCreateSubscriptionGroup, acl.CreateGroup, m.Leading(rpc.Timed(svc.groupTimes, svc.updateGroup)))
+	admin(protocol.RequestUpdateAndCreateSubscriptionGroupList, acl.CreateGroups, m.Leading(rpc.Timed(svc.groupTimes, svc.updateGroupList)))
+	admin(protocol.RequestGetAllSubscriptionGroupConfig, acl.Cluster(acl.Get|acl.List), rpc.Handle(svc.allGroups))
 	admin(protocol.RequestGetSubscriptionGroupConfig, mayReadGroup, rpc.Handle(svc.groupConfig))
-	admin(protocol.RequestDeleteSubscriptionGroup, auth.Group("groupName", auth.Delete), m.Leading(rpc.Handle(svc.deleteGroup)))
+	admin(protocol.RequestDeleteSubscriptionGroup, acl.Group("groupName", acl.Delete), m.Leading(rpc.Handle(svc.deleteGroup)))
 	admin(protocol.RequestUpdateAndGetGroupForbidden, mayUpdate, m.Leading(rpc.Handle(svc.groupForbidden)))
-	admin(protocol.RequestQuerySubscriptionByConsumer, rpc.GroupAndTopic("group", auth.Get), rpc.Handle(svc.subscription))
+	admin(protocol.RequestQuerySubscriptionByConsumer, rpc.GroupAndTopic("group", acl.Get), rpc.Handle(svc.subscription))
 	admin(protocol.RequestGetConsumeStats, mayReadStats, m.Current(rpc.Handle(svc.consumeStats)))
-	admin(protocol.RequestGetLagCauses, auth.Group("group", auth.Get), rpc.Handle(svc.lagCauses))
-	admin(protocol.RequestGetMessageState, rpc.GroupAndTopic("consumerGroup", auth.Get), m.Current(rpc.Handle(svc.messageState)))
-	admin(protocol.RequestGetBrokerConsumeStats, auth.Cluster(auth.Get), m.Current(rpc.Handle(svc.brokerConsumeStats)))
+	admin(protocol.RequestGetLagCauses, acl.Group("group", acl.Get), rpc.Handle(svc.lagCauses))
+	admin(protocol.RequestGetMessageState, rpc.GroupAndTopic("consumerGroup", acl.Get), m.Current(rpc.Handle(svc.messageState)))
+	admin(protocol.RequestGetBrokerConsumeStats, acl.Cluster(acl.Get), m.Current(rpc.Handle(svc.brokerConsumeStats)))
 	admin(protocol.RequestInvokeBrokerToResetOffset, mayUpdate, m.ByLeader(m.Current(rpc.Handle(svc.resetOffset))))
 }
 
 func (svc *Service) clientRoutes(m *rpc.Mux) {
-	mayGet := auth.Group("consumerGroup", auth.Get)
-	mayConsume := auth.Every(auth.Group("consumerGroup", auth.Sub), auth.TopicIfNamed("topic", auth.Sub))
+	mayGet := acl.Group("consumerGroup", acl.Get)
+	mayConsume := acl.Every(acl.Group("consumerGroup", acl.Sub), acl.TopicIfNamed("topic", acl.Sub))
 	admin := m.Family(rpc.FamilyAdmin)
 	admin(protocol.RequestGetConsumerConnectionList, mayGet, rpc.Handle(svc.consumerConnections))
-	admin(protocol.RequestGetProducerConnectionList, auth.Cluster(auth.Get), rpc.Handle(svc.producerConnections))
-	admin(protocol.RequestGetAllProducerInfo, auth.Cluster(auth.Get), rpc.Handle(svc.allProducers))
+	admin(protocol.RequestGetProducerConnectionList, acl.Cluster(acl.Get), rpc.Handle(svc.producerConnections))
+	admin(protocol.RequestGetAllProducerInfo, acl.Cluster(acl.Get), rpc.Handle(svc.allProducers))
 	admin(protocol.RequestGetConsumerRunningInfo, mayGet, rpc.Handle(svc.ConsumerRunningInfo))
 	admin(protocol.RequestConsumeMessageDirectly, mayConsume, rpc.Handle(svc.consumeDirectly))
-	admin(protocol.RequestInvokeBrokerToGetConsumerStatus, rpc.GroupAndTopic("group", auth.Get), rpc.Handle(svc.ConsumerStatus))
+	admin(protocol.RequestInvokeBrokerToGetConsumerStatus, rpc.GroupAndTopic("group", acl.Get), rpc.Handle(svc.ConsumerStatus))
 }
 
 func (svc *Service) userRoutes(m *rpc.Mux) {
 	get := rpc.Handle(svc.answerUsers)
 	change := svc.copiedFromMaster(m.Relayed(get)) // tools send changes to every node of a cluster
-	mayGet, mayChange := auth.Cluster(auth.Get), auth.SuperUser
+	mayGet, mayChange := acl.Cluster(acl.Get), acl.SuperUser
 	admin := m.Family(rpc.FamilyAdmin)
 	admin(protocol.RequestAuthCreateUser, mayChange, change)
 	admin(protocol.RequestAuthUpdateUser, mayChange, change)
@@ -157,7 +157,7 @@ func (svc *Service) userRoutes(m *rpc.Mux) {
 	admin(protocol.RequestAuthListUser, mayGet, get)
 	admin(protocol.RequestAuthGetACL, mayGet, get)
 	admin(protocol.RequestAuthListACL, mayGet, get)
-	admin(protocol.RequestCheckACL, auth.Explain, svc.checkACL)
+	admin(protocol.RequestCheckACL, acl.Explain, svc.checkACL)
 
 	const why = "this broker has the access control of 5.x: "
 	m.RefuseCode(protocol.RequestGetBrokerClusterACLInfo, why+"see mqadmin listUser and listAcl")
@@ -185,14 +185,14 @@ func (svc *Service) Collect(m metrics.Scrape) {
 
 // The rights to read one entry. An update replaces the whole entry, so a tool reads it first to keep the rest.
 var (
-	mayReadTopic = orForUpdate(auth.Topic("topic", auth.Get), auth.Topic("topic", auth.Create))
-	mayReadGroup = orForUpdate(auth.Group("group", auth.Get), auth.Group("group", auth.Create))
+	mayReadTopic = orForUpdate(acl.Topic("topic", acl.Get), acl.Topic("topic", acl.Create))
+	mayReadGroup = orForUpdate(acl.Group("group", acl.Get), acl.Group("group", acl.Create))
 )
 
 // orForUpdate requires read, or change if the request has [protocol.ExtForUpdate]. One right with both actions would let
 // a policy that denies changes also deny reading.
-func orForUpdate(read, change auth.Right) auth.Right {
-	return auth.From(func(needs []auth.Need, req *protocol.Command) ([]auth.Need, error) {
+func orForUpdate(read, change acl.Right) acl.Right {
+	return acl.From(func(needs []acl.Need, req *protocol.Command) ([]acl.Need, error) {
 		if req.GetString(protocol.ExtForUpdate) == "true" {
 			return change.Needs(needs, req)
 		}

@@ -5,9 +5,9 @@ import (
 	"encoding/json"
 	"time"
 
-	"rmq/auth"
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/rpc"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/fingerprint"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
@@ -23,7 +23,7 @@ func (svc *Service) answerUsers(x *rpc.Exchange, _ *rpc.NoHeader) (err error) {
 		return err
 	}
 	c := svc.Conf()
-	server := auth.Server{Cluster: c.BrokerClusterName, Nodes: &c.NodeConfig}
+	server := acl.Server{Cluster: c.BrokerClusterName, Nodes: &c.NodeConfig}
 	x.Resp, err = server.Answer(x.Req, users)
 	return err
 }
@@ -56,7 +56,7 @@ func (svc *Service) copiedFromMaster(relay rpc.Processor) rpc.Processor {
 	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
 		resp := relay(c, req)
 		rejected := resp.Code == int32(protocol.ResponseNoPermission) && !svc.meta.Users.Required()
-		if !rejected || !auth.AtHostOf(rpc.StateOf(c).Source(svc.Conf()), svc.Role().Client) {
+		if !rejected || !acl.AtHostOf(rpc.StateOf(c).Source(svc.Conf()), svc.Role().Client) {
 			return resp
 		}
 		// Apache's tool goes through the nodes in any order, and stops at an error. Ours begins with the master.
@@ -72,7 +72,7 @@ func (svc *Service) awaitUserChange(req *protocol.Command) bool {
 	for end := time.Now().Add(metadata.CopyWait); time.Now().Before(end); time.Sleep(metadata.CopyWait / 50) {
 		now := svc.meta.Users.Table()
 		trial := trialUsers{now}
-		resp, err := auth.Answer(req, &trial)
+		resp, err := acl.Answer(req, &trial)
 		if err == nil && resp.Err() == nil && bytes.Equal(trial.table.Encode(), now.Encode()) {
 			return true
 		}
@@ -81,12 +81,12 @@ func (svc *Service) awaitUserChange(req *protocol.Command) bool {
 }
 
 // trialUsers is a copy of the users, on which a change is tried.
-type trialUsers struct{ table *auth.Table }
+type trialUsers struct{ table *acl.Table }
 
-func (u *trialUsers) Table() *auth.Table { return u.table }
-func (u *trialUsers) Required() bool     { return false }
+func (u *trialUsers) Table() *acl.Table { return u.table }
+func (u *trialUsers) Required() bool    { return false }
 
-func (u *trialUsers) Change(f func(t *auth.Table) (*auth.Table, error)) error {
+func (u *trialUsers) Change(f func(t *acl.Table) (*acl.Table, error)) error {
 	next, err := f(u.table)
 	if err == nil {
 		u.table = next

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"rmq/auth"
 	"rmq/broker/internal/rpc"
 	"rmq/internal/server/quota"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/holdup"
 	"rmq/remoting/protocol"
 )
@@ -47,10 +47,10 @@ func (svc *Service) lagCauses(x *rpc.Exchange, h *protocol.GroupHeader) error {
 	for u := range svc.clients.UsersOf(h.Group) {
 		add(limiting[quota.Account{Kind: quota.UserReceive, Name: u.Name}], holdup.Cause{Kind: holdup.UserQuota, User: u.Name})
 		who := svc.meta.Users.Guard.Rules().Caller(u.Name, u.From, u.Claimed)
-		mayJoin := who.CheckGroup([]byte(h.Group), auth.Sub) == nil
+		mayJoin := who.CheckGroup([]byte(h.Group), acl.Sub) == nil
 		add(!mayJoin, holdup.Cause{Kind: holdup.UserLacksGroup, User: u.Name})
 		for _, topic := range topics {
-			lacks := mayJoin && who.CheckTopic([]byte(topic), auth.Sub) != nil
+			lacks := mayJoin && who.CheckTopic([]byte(topic), acl.Sub) != nil
 			add(lacks, holdup.Cause{Kind: holdup.UserLacksTopic, User: u.Name, Topic: topic})
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"rmq/auth"
 	"rmq/broker/internal/rpc"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/retire"
 	"rmq/remoting/protocol"
 )
@@ -23,10 +23,10 @@ const (
 )
 
 // mayCount requires Get on the topic of a request, or else on the cluster.
-var mayCount = auth.From(func(needs []auth.Need, req *protocol.Command) ([]auth.Need, error) {
-	right := auth.Cluster(auth.Get)
+var mayCount = acl.From(func(needs []acl.Need, req *protocol.Command) ([]acl.Need, error) {
+	right := acl.Cluster(acl.Get)
 	if req.GetString("topic") != "" {
-		right = auth.Topic("topic", auth.Get)
+		right = acl.Topic("topic", acl.Get)
 	}
 	return right.Needs(needs, req)
 })

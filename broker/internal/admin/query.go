@@ -6,10 +6,10 @@ import (
 	"strings"
 	"time"
 
-	"rmq/auth"
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
+	"rmq/internal/wire/acl"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -65,7 +65,7 @@ const maxKeyEntries = 1 << 14
 // withKey returns the positions of the newest messages that match a query, limit of them at most. The index has hashes
 // and whole seconds only, and an entry for each key of a message. So withKey compares the messages themselves, and
 // reads more entries if too few are left.
-func (svc *Service) withKey(who auth.Caller, h *protocol.QueryMessageHeader, limit int) ([]int64, error) {
+func (svc *Service) withKey(who acl.Caller, h *protocol.QueryMessageHeader, limit int) ([]int64, error) {
 	for ask := limit; ; ask *= 4 {
 		named, err := svc.Store.QueryKey(h.Topic, h.Key, ask, h.BeginTimestamp, h.EndTimestamp)
 		if err != nil {
@@ -83,7 +83,7 @@ func (svc *Service) withKey(who auth.Caller, h *protocol.QueryMessageHeader, lim
 }
 
 // meant reports whether the message at pos matches a query. An unreadable one does, so that the caller reports it.
-func (svc *Service) meant(who auth.Caller, h *protocol.QueryMessageHeader, pos int64) (yes bool) {
+func (svc *Service) meant(who acl.Caller, h *protocol.QueryMessageHeader, pos int64) (yes bool) {
 	r, err := svc.Store.Lookup(pos)
 	if r == nil {
 		return true
@@ -107,7 +107,7 @@ func (svc *Service) meant(who auth.Caller, h *protocol.QueryMessageHeader, pos i
 			return
 		}
 		yes = string(uniq) == h.Key || slices.Contains(strings.Split(string(keys), " "), h.Key)
-		yes = yes && svc.meta.CheckMessage(who, &m, auth.Sub|auth.Get) == nil
+		yes = yes && svc.meta.CheckMessage(who, &m, acl.Sub|acl.Get) == nil
 	})
 	return yes
 }
@@ -140,7 +140,7 @@ func (svc *Service) record(x *rpc.Exchange, pos int64, topic string) (full bool,
 		r.Each(func(rec []byte) {
 			var m message.Record
 			err = message.ParseRecord(rec, &m)
-			other = string(m.Topic) != topic || svc.meta.CheckMessage(who, &m, auth.Sub|auth.Get) != nil
+			other = string(m.Topic) != topic || svc.meta.CheckMessage(who, &m, acl.Sub|acl.Get) != nil
 		})
 		if err != nil || other {
 			return false, err
@@ -156,7 +156,7 @@ func (svc *Service) record(x *rpc.Exchange, pos int64, topic string) (full bool,
 
 // viewMessage answers 33.
 func (svc *Service) viewMessage(x *rpc.Exchange, h *protocol.ViewMessageHeader) error {
-	if no := svc.meta.Allows(x.Conn, x.Req, h.Offset, auth.Sub|auth.Get); no != nil {
+	if no := svc.meta.Allows(x.Conn, x.Req, h.Offset, acl.Sub|acl.Get); no != nil {
 		return no
 	}
 	_, err := svc.record(x, h.Offset, "")

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"rmq/auth"
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/node"
@@ -15,6 +14,7 @@ import (
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
 	"rmq/engine"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -64,7 +64,7 @@ func forClient(x *rpc.Exchange) *protocol.Command {
 	for _, f := range x.Req.Ext {
 		req.AddBytes(string(f.Key), f.Value)
 	}
-	auth.RemoveSignature(req)
+	acl.RemoveSignature(req)
 	req.Body = x.Req.Body
 	return req
 }
@@ -81,7 +81,7 @@ func (svc *Service) consumeDirectly(x *rpc.Exchange, h *protocol.ConsumeMessageD
 	if err != nil {
 		return reject.Errorf(protocol.ResponseSystemError, "the message id %s: %s", h.MsgID, err)
 	}
-	if no := svc.meta.Allows(x.Conn, x.Req, id.Pos, auth.Sub); no != nil {
+	if no := svc.meta.Allows(x.Conn, x.Req, id.Pos, acl.Sub); no != nil {
 		return no
 	}
 	if _, err := svc.record(x, id.Pos, ""); err != nil {
@@ -97,7 +97,7 @@ func (svc *Service) consumeDirectly(x *rpc.Exchange, h *protocol.ConsumeMessageD
 		if ch.ClientID != clientID {
 			continue
 		}
-		if no := svc.meta.CheckAt(svc.clients.Caller(ch), id.Pos, auth.Sub); no != nil {
+		if no := svc.meta.CheckAt(svc.clients.Caller(ch), id.Pos, acl.Sub); no != nil {
 			return no
 		}
 	}

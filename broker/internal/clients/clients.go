@@ -4,7 +4,6 @@ import (
 	"sync"
 	"time"
 
-	"rmq/auth"
 	"rmq/broker/internal/feature"
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/node"
@@ -12,6 +11,7 @@ import (
 	"rmq/broker/internal/tablelog"
 	"rmq/broker/internal/tables"
 	"rmq/internal/base/run"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -95,16 +95,16 @@ func (svc *Service) queueEnd(topic string, queue int32) int64 {
 
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
-	m.Register(protocol.RequestHeartBeat, rpc.FamilyHeartbeat, auth.Heartbeat, rpc.Handle(svc.heartbeat))
-	mayLeave := auth.GroupIfNamed("consumerGroup", auth.Sub)
+	m.Register(protocol.RequestHeartBeat, rpc.FamilyHeartbeat, acl.Heartbeat, rpc.Handle(svc.heartbeat))
+	mayLeave := acl.GroupIfNamed("consumerGroup", acl.Sub)
 	m.Register(protocol.RequestUnregisterClient, rpc.FamilyClient, mayLeave, rpc.Handle(svc.unregisterClient))
-	mayList := auth.Group("consumerGroup", auth.Sub|auth.Get)
+	mayList := acl.Group("consumerGroup", acl.Sub|acl.Get)
 	m.Register(protocol.RequestGetConsumerListByGroup, rpc.FamilyConsumer, mayList, m.ByLeader(rpc.Handle(svc.consumerList)))
 
 	admin := m.Family(rpc.FamilyAdmin)
-	admin(protocol.RequestGetGroupAge, auth.Node, rpc.Handle(svc.groupAge))
-	admin(protocol.RequestLockBatchMQ, auth.LockQueues, rpc.Handle(svc.lockBatch))
-	admin(protocol.RequestUnlockBatchMQ, auth.LockQueues, rpc.Handle(svc.unlockBatch))
+	admin(protocol.RequestGetGroupAge, acl.Node, rpc.Handle(svc.groupAge))
+	admin(protocol.RequestLockBatchMQ, acl.LockQueues, rpc.Handle(svc.lockBatch))
+	admin(protocol.RequestUnlockBatchMQ, acl.LockQueues, rpc.Handle(svc.unlockBatch))
 }
 
 // Load implements [feature.Feature].

@@ -4,8 +4,8 @@ import (
 	"net/netip"
 	"slices"
 
-	"rmq/auth"
 	"rmq/broker/internal/rpc"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -13,11 +13,11 @@ import (
 // admission is the heartbeat by which a consumer is a member. It is checked again when users or policies change.
 type admission struct {
 	heartbeat *protocol.Command
-	topics    []string    // of the member in this group
-	rules     *auth.Rules // of the last check; guarded by the manager
+	topics    []string   // of the member in this group
+	rules     *acl.Rules // of the last check; guarded by the manager
 }
 
-// addresses returns the addresses by which policies judge a client, as in [auth.Session].
+// addresses returns the addresses by which policies judge a client, as in [acl.Session].
 func (svc *Service) addresses(ch *ClientChannel) (from, claimed netip.Addr) {
 	c, ok := ch.Conn.(*remoting.Conn)
 	if !ok {
@@ -28,17 +28,17 @@ func (svc *Service) addresses(ch *ClientChannel) (from, claimed netip.Addr) {
 }
 
 // Caller returns the user of a registered client, with the rights that it has now.
-func (svc *Service) Caller(ch *ClientChannel) auth.Caller {
+func (svc *Service) Caller(ch *ClientChannel) acl.Caller {
 	rules := svc.meta.Users.Guard.Rules()
 	if rules == nil || !rules.Authorize && ch.User == "" {
-		return auth.Caller{}
+		return acl.Caller{}
 	}
 	from, claimed := svc.addresses(ch)
 	return rules.Caller(ch.User, from, claimed)
 }
 
 // Grants reports whether a registered client may do one of the actions with a topic, from each of its addresses.
-func (svc *Service) Grants(ch *ClientChannel, topic []byte, oneOf auth.Actions) bool {
+func (svc *Service) Grants(ch *ClientChannel, topic []byte, oneOf acl.Actions) bool {
 	return svc.Caller(ch).CheckTopic(topic, oneOf) == nil
 }
 
@@ -50,7 +50,7 @@ func (svc *Service) subscriptionsOfOthers(ch *ClientChannel, group string) (kept
 		return nil
 	}
 	for topic, s := range g.Subscriptions() {
-		if slices.Contains(ch.admitted.topics, topic) || svc.Grants(ch, []byte(topic), auth.Sub) {
+		if slices.Contains(ch.admitted.topics, topic) || svc.Grants(ch, []byte(topic), acl.Sub) {
 			continue
 		}
 		subscribes := func(other *ClientChannel) bool {
@@ -80,22 +80,22 @@ func (svc *Service) RemoveRevoked() {
 
 // checkMember returns nil if the signature of a member's heartbeat is still valid, and its user may still consume its
 // topics in the group.
-func (svc *Service) checkMember(ch *ClientChannel, group string) *auth.Refusal {
-	var s auth.Session
+func (svc *Service) checkMember(ch *ClientChannel, group string) *acl.Refusal {
+	var s acl.Session
 	s.From, s.Claimed = svc.addresses(ch)
-	if no := svc.meta.Users.Guard.Check(&s, &auth.User, ch.admitted.heartbeat, false); no != nil {
+	if no := svc.meta.Users.Guard.Check(&s, &acl.User, ch.admitted.heartbeat, false); no != nil {
 		return no
 	}
 	for _, topic := range ch.admitted.topics {
-		if no := s.Caller().CheckTopic([]byte(topic), auth.Sub); no != nil {
+		if no := s.Caller().CheckTopic([]byte(topic), acl.Sub); no != nil {
 			return no
 		}
 	}
-	return s.Caller().CheckGroup([]byte(group), auth.Sub)
+	return s.Caller().CheckGroup([]byte(group), acl.Sub)
 }
 
 // uncheckedUnder returns the members that it has not yet returned for these rules, with their groups.
-func (m *ConsumerManager) uncheckedUnder(rules *auth.Rules) map[*ClientChannel]string {
+func (m *ConsumerManager) uncheckedUnder(rules *acl.Rules) map[*ClientChannel]string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	members := map[*ClientChannel]string{}

@@ -4,9 +4,9 @@ import (
 	"net/netip"
 	"slices"
 
-	"rmq/auth"
 	"rmq/internal/base/config"
 	"rmq/internal/server/reach"
+	"rmq/internal/wire/acl"
 )
 
 // reviewAudience notes the keys by which the user has offered this broker to every network.
@@ -24,7 +24,7 @@ func (c *Config) reviewAudience(r *config.Review) {
 func (c *Config) Audience(nodes ...string) *reach.Policy {
 	p := c.Reach()
 	// The review has checked both lists.
-	stock, _ := auth.ParseNetworks(c.HAStockPeers)
+	stock, _ := acl.ParseNetworks(c.HAStockPeers)
 	direct, _ := c.directNetworks()
 	p.Networks = slices.Concat(p.Networks, stock, direct)
 	p.Hosts = slices.Concat(nodes, c.NamesrvAddr, []string{c.HAMasterAddress})

@@ -12,18 +12,18 @@ import (
 	"strings"
 	"time"
 
-	"rmq/auth"
 	"rmq/engine"
 	"rmq/internal/base/config"
 	"rmq/internal/base/memory"
 	"rmq/internal/server/daemon"
+	"rmq/internal/wire/acl"
 )
 
 // Config holds the settings of a broker.conf. Names in the tags are the Java property names. A Config that
 // [LoadConfig] returns is complete and checked, and is not changed any more. Package keyhelp describes each key.
 type Config struct {
 	daemon.Config
-	auth.AccessConfig
+	acl.AccessConfig
 
 	// Who and where.
 	RocketmqHome      string        `prop:"rocketmqHome,important"`
@@ -383,7 +383,7 @@ func keys(o LoadOptions) *config.Keys[Config] {
 	return config.KeysOf(config.Spec[Config]{
 		Aliases: aliases,
 		Inert:   inert,
-		Guards:  auth.Guards,
+		Guards:  acl.Guards,
 		Protection: func(c *Config) config.Protection {
 			return daemon.Demands(&c.TLSConfig, c.Authentication, c.Authorization)
 		},

@@ -5,8 +5,8 @@ import (
 	"net/netip"
 	"slices"
 
-	"rmq/auth"
 	"rmq/internal/base/config"
+	"rmq/internal/wire/acl"
 )
 
 // thisHost is the entry of directClientsFrom for the programs on the broker's host.
@@ -56,14 +56,14 @@ func (c *Config) directNetworks() ([]netip.Prefix, error) {
 	texts := slices.DeleteFunc(slices.Clone(c.DirectClientsFrom), func(text string) bool {
 		return text == thisHost
 	})
-	return auth.ParseNetworks(texts)
+	return acl.ParseNetworks(texts)
 }
 
 // Source returns the address by which access control judges a connection from peer to the broker's address local.
 //
 // Forwarded clients arrive at the same port as all others, with an address that the forwarder chooses: loopback, a
 // node's, or any other. So a broker with an external address believes only the addresses of directClientsFrom, and
-// returns [auth.Hidden] for the rest. A connection within the process has no address, and keeps that.
+// returns [acl.Hidden] for the rest. A connection within the process has no address, and keeps that.
 func (c *Config) Source(peer, local netip.Addr) netip.Addr {
 	if c.ExternalAddress == "" || !peer.IsValid() {
 		return peer
@@ -78,5 +78,5 @@ func (c *Config) Source(peer, local netip.Addr) netip.Addr {
 			return peer
 		}
 	}
-	return auth.Hidden
+	return acl.Hidden
 }

@@ -11,10 +11,10 @@ import (
 	"slices"
 	"time"
 
-	"rmq/auth"
 	"rmq/internal/base/config"
 	"rmq/internal/server/certs"
 	"rmq/internal/server/daemon"
+	"rmq/internal/wire/acl"
 )
 
 // reviewTLS checks the TLS keys of outgoing connections. Unless useTLS is set, they use TLS if this broker enforces it.
@@ -37,7 +37,7 @@ func (c *Config) ReadTLS(log *slog.Logger) (e Encryption, err error) {
 	if e.Port, err = c.NodeTLS(log, c.TLSClientTrust); err != nil {
 		return e, err
 	}
-	e.stock, _ = auth.ParseNetworks(c.HAStockPeers) // reviewReplication has checked them
+	e.stock, _ = acl.ParseNetworks(c.HAStockPeers) // reviewReplication has checked them
 	if !c.TLS {
 		return e, nil
 	}

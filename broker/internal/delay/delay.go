@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/auth"
 	"rmq/broker/internal/feature"
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/node"
@@ -16,6 +15,7 @@ import (
 	"rmq/broker/internal/tables"
 	"rmq/broker/internal/timer"
 	"rmq/engine"
+	"rmq/internal/wire/acl"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -97,10 +97,10 @@ func timerDocument(doc []byte) []byte {
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
 	admin := m.Family(rpc.FamilyAdmin)
-	admin(protocol.RequestGetAllDelayOffset, auth.Node, rpc.Handle(svc.allDelayOffsets))
-	admin(protocol.RequestGetTimerCheckPoint, auth.Node, rpc.Handle(svc.timerCheckpoint))
-	admin(protocol.RequestGetTimerMetrics, auth.Cluster(auth.Get), rpc.Handle(svc.timerMetrics))
-	admin(protocol.RequestSwitchTimerEngine, auth.Cluster(auth.Update), rpc.Handle(svc.switchTimerEngine))
+	admin(protocol.RequestGetAllDelayOffset, acl.Node, rpc.Handle(svc.allDelayOffsets))
+	admin(protocol.RequestGetTimerCheckPoint, acl.Node, rpc.Handle(svc.timerCheckpoint))
+	admin(protocol.RequestGetTimerMetrics, acl.Cluster(acl.Get), rpc.Handle(svc.timerMetrics))
+	admin(protocol.RequestSwitchTimerEngine, acl.Cluster(acl.Update), rpc.Handle(svc.switchTimerEngine))
 }
 
 // Load implements [feature.Feature].

@@ -5,7 +5,7 @@ package longpoll
 import (
 	"time"
 
-	"rmq/auth"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"
 )
 
@@ -24,13 +24,13 @@ func Time(millis int64) time.Duration {
 // ends without a message.
 type Poll struct {
 	conn     *remoting.Conn
-	guard    *auth.Guard
-	rules    *auth.Rules // of access control, when the request came
+	guard    *acl.Guard
+	rules    *acl.Rules // of access control, when the request came
 	deadline time.Time
 }
 
 // New begins a wait on a connection. rules have admitted the request.
-func New(c *remoting.Conn, guard *auth.Guard, rules *auth.Rules, deadline time.Time) Poll {
+func New(c *remoting.Conn, guard *acl.Guard, rules *acl.Rules, deadline time.Time) Poll {
 	return Poll{conn: c, guard: guard, rules: rules, deadline: deadline}
 }
 

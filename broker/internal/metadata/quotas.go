@@ -6,10 +6,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"rmq/auth"
 	"rmq/broker/internal/metrics"
 	"rmq/broker/internal/rpc"
 	"rmq/internal/server/quota"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 )
 
@@ -66,7 +66,7 @@ func (svc *Service) accountOfUser(kind quota.Kind, user string) quota.Account {
 
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
-	m.Register(protocol.RequestGetQuotaUsage, rpc.FamilyAdmin, auth.Cluster(auth.Get), rpc.Handle(svc.quotaUsage))
+	m.Register(protocol.RequestGetQuotaUsage, rpc.FamilyAdmin, acl.Cluster(acl.Get), rpc.Handle(svc.quotaUsage))
 }
 
 // quotaUsage answers GET_QUOTA_USAGE.

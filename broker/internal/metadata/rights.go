@@ -5,17 +5,17 @@ import (
 	"errors"
 	"time"
 
-	"rmq/auth"
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
 
 // Caller returns the sender of a request. It may be called on any goroutine.
-func (svc *Service) Caller(c *remoting.Conn, req *protocol.Command) auth.Caller {
+func (svc *Service) Caller(c *remoting.Conn, req *protocol.Command) acl.Caller {
 	cs := rpc.StateOf(c)
 	return svc.Users.Guard.Caller(req, cs.Source(svc.Conf()), cs.ClaimedAddr())
 }
@@ -25,7 +25,7 @@ func (svc *Service) Caller(c *remoting.Conn, req *protocol.Command) auth.Caller 
 //
 //	SCHEDULE_TOPIC_XXXX ──REAL_TOPIC──► %RETRY%billing ──RETRY_TOPIC──► orders
 //	no right                            Group:billing                   Topic:orders
-func (svc *Service) CheckMessage(who auth.Caller, m *message.Record, oneOf auth.Actions) *auth.Refusal {
+func (svc *Service) CheckMessage(who acl.Caller, m *message.Record, oneOf acl.Actions) *acl.Refusal {
 	if !who.Limited() {
 		return nil
 	}
@@ -40,7 +40,7 @@ func (svc *Service) CheckMessage(who auth.Caller, m *message.Record, oneOf auth.
 }
 
 // Denied returns the response for a refusal, or nil.
-func Denied(no *auth.Refusal) *reject.Error {
+func Denied(no *acl.Refusal) *reject.Error {
 	if no == nil {
 		return nil
 	}
@@ -52,12 +52,12 @@ const CopyWait = 500 * time.Millisecond
 
 // Allows returns nil if the sender of a request may do one of the actions with the topic of the message at pos in the
 // log. The topic in such a request proves nothing: it may be another one, or missing.
-func (svc *Service) Allows(c *remoting.Conn, req *protocol.Command, pos int64, oneOf auth.Actions) error {
+func (svc *Service) Allows(c *remoting.Conn, req *protocol.Command, pos int64, oneOf acl.Actions) error {
 	return svc.CheckAt(svc.Caller(c, req), pos, oneOf)
 }
 
 // CheckAt is [Service.CheckMessage] for the message at pos in the log.
-func (svc *Service) CheckAt(who auth.Caller, pos int64, oneOf auth.Actions) error {
+func (svc *Service) CheckAt(who acl.Caller, pos int64, oneOf acl.Actions) error {
 	if !who.Limited() {
 		return nil
 	}
@@ -76,7 +76,7 @@ func (svc *Service) CheckAt(who auth.Caller, pos int64, oneOf auth.Actions) erro
 		return NoMessageAt(pos, err)
 	}
 
-	var no *auth.Refusal
+	var no *acl.Refusal
 	r.Each(func(rec []byte) {
 		var m message.Record
 		if err = message.ParseRecord(rec, &m); err == nil {

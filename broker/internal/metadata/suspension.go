@@ -3,7 +3,7 @@ package metadata
 import (
 	"time"
 
-	"rmq/auth"
+	"rmq/internal/wire/acl"
 )
 
 // suspension is a time in which a node serves no clients, because it does not know who may enter.
@@ -51,7 +51,7 @@ func (m *UserManager) Suspended() error {
 }
 
 // renewOwn makes and returns the rules without a suspension. Called with mu held.
-func (m *UserManager) renewOwn() *auth.Rules {
+func (m *UserManager) renewOwn() *acl.Rules {
 	c := m.conf()
 	rules := c.Rules(c.BrokerClusterName, m.table)
 	m.own.Set(rules)
@@ -59,6 +59,6 @@ func (m *UserManager) renewOwn() *auth.Rules {
 }
 
 // OwnGuard returns the guard that this node has without a suspension.
-func (svc *Service) OwnGuard() *auth.Guard {
+func (svc *Service) OwnGuard() *acl.Guard {
 	return &svc.Users.own
 }

@@ -5,11 +5,11 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"rmq/auth"
 	"rmq/broker/internal/conf"
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/tables"
+	"rmq/internal/wire/acl"
 )
 
 // UserManager is the table of users and their rights (org.apache.rocketmq.auth). A change applies from the next request
@@ -17,13 +17,13 @@ import (
 type UserManager struct {
 	conf  func() *conf.Config
 	log   *slog.Logger
-	Guard auth.Guard
+	Guard acl.Guard
 
-	own        auth.Guard                 // Guard without a suspension
+	own        acl.Guard                  // Guard without a suspension
 	suspension atomic.Pointer[suspension] // changes under mu
 
 	mu    sync.Mutex
-	table *auth.Table
+	table *acl.Table
 	saver tables.Saver
 }
 
@@ -31,7 +31,7 @@ func newUserManager(o *ManagerOptions) *UserManager {
 	m := &UserManager{
 		conf:  o.Conf,
 		log:   o.Logger,
-		table: &auth.Table{},
+		table: &acl.Table{},
 	}
 	m.saver = tables.Saver{
 		Log:    o.Meta,
@@ -62,7 +62,7 @@ func (m *UserManager) addFirst() {
 	if next := m.conf().WithFirstUser(m.table); next != m.table {
 		m.table = next
 		m.saver.Changed()
-		m.log.Warn(auth.MadeFirst)
+		m.log.Warn(acl.MadeFirst)
 	}
 }
 
@@ -74,7 +74,7 @@ func (m *UserManager) lead() {
 	m.addFirst()
 	m.enforce()
 	if m.Required() && !m.table.HasSuper() && m.unusable() == nil {
-		m.log.Warn(auth.NoSuper)
+		m.log.Warn(acl.NoSuper)
 	}
 }
 
@@ -88,7 +88,7 @@ func (m *UserManager) unusable() error {
 
 // read replaces the table during load. It takes no lock, and does not put the table in force.
 func (m *UserManager) read(doc []byte) error {
-	t, err := auth.ParseTable(doc)
+	t, err := acl.ParseTable(doc)
 	if err == nil {
 		m.table = t
 	}
@@ -104,7 +104,7 @@ func (m *UserManager) Encode() []byte {
 
 // Adopt replaces the table with that of another node. An unreadable one changes nothing.
 func (m *UserManager) Adopt(doc []byte) error {
-	t, err := auth.ParseTable(doc)
+	t, err := acl.ParseTable(doc)
 	if err != nil {
 		return err
 	}
@@ -127,26 +127,26 @@ func (m *UserManager) enforce() {
 	rules := m.renewOwn()
 	if m.suspension.Load() != nil {
 		c := m.conf()
-		rules = &auth.Rules{Authorize: true, Cluster: c.BrokerClusterName, Table: &auth.Table{}}
+		rules = &acl.Rules{Authorize: true, Cluster: c.BrokerClusterName, Table: &acl.Table{}}
 		rules.Nodes, _ = c.Keys() // the review has checked them
 	}
 	m.Guard.Set(rules)
 }
 
 // Table returns the current table.
-func (m *UserManager) Table() *auth.Table {
+func (m *UserManager) Table() *acl.Table {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.table
 }
 
-// Required implements [auth.Users].
+// Required implements [acl.Users].
 func (m *UserManager) Required() bool {
 	return m.own.Rules() != nil
 }
 
-// Change implements [auth.Users]. It replaces the table with the result of f, and returns when that is durable.
-func (m *UserManager) Change(f func(t *auth.Table) (*auth.Table, error)) error {
+// Change implements [acl.Users]. It replaces the table with the result of f, and returns when that is durable.
+func (m *UserManager) Change(f func(t *acl.Table) (*acl.Table, error)) error {
 	if err := m.unusable(); err != nil {
 		return err
 	}

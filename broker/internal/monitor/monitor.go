@@ -3,7 +3,6 @@ package monitor
 import (
 	"sync"
 
-	"rmq/auth"
 	"rmq/broker/internal/delay"
 	"rmq/broker/internal/feature"
 	"rmq/broker/internal/metadata"
@@ -19,6 +18,7 @@ import (
 	"rmq/broker/internal/storage"
 	"rmq/internal/base/run"
 	"rmq/internal/server/health"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 )
 
@@ -62,12 +62,12 @@ func New(n *node.Node, o Observed) *Service {
 
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
-	mayGet := auth.Cluster(auth.Get)
+	mayGet := acl.Cluster(acl.Get)
 	admin := m.Family(rpc.FamilyAdmin)
 	admin(protocol.RequestViewBrokerStatsData, mayGet, rpc.Handle(svc.viewStats))
 	admin(protocol.RequestGetBrokerRuntimeInfo, RuntimeInfoRight, rpc.Handle(svc.runtimeInfo))
 	admin(protocol.RequestGetHealth, mayGet, rpc.Handle(svc.answerHealth))
-	admin(protocol.RequestForgetBroker, auth.Cluster(auth.Update), rpc.Handle(svc.forgetSlaves))
+	admin(protocol.RequestForgetBroker, acl.Cluster(acl.Update), rpc.Handle(svc.forgetSlaves))
 	admin(protocol.RequestGetHistory, mayGet, rpc.Handle(svc.answerHistory))
 	admin(protocol.RequestGetBrokerHAStatus, mayGet, rpc.Handle(svc.haStatus))
 	admin(protocol.RequestGetBrokerEpochCache, mayGet, rpc.Handle(svc.epochs))

@@ -6,12 +6,12 @@ import (
 	"strconv"
 	"time"
 
-	"rmq/auth"
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
 	"rmq/broker/internal/stats"
 	"rmq/internal/base/version"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -310,7 +310,7 @@ func (svc *Service) epochs(x *rpc.Exchange, _ *rpc.NoHeader) error {
 }
 
 // RuntimeInfoRight lets every user ask for the leader, as clients do.
-var RuntimeInfoRight = auth.From(func(needs []auth.Need, req *protocol.Command) ([]auth.Need, error) {
+var RuntimeInfoRight = acl.From(func(needs []acl.Need, req *protocol.Command) ([]acl.Need, error) {
 	var h protocol.RuntimeInfoHeader
 	if err := protocol.DecodeExt(req, &h); err != nil {
 		return needs, err
@@ -318,5 +318,5 @@ var RuntimeInfoRight = auth.From(func(needs []auth.Need, req *protocol.Command) 
 	if h.RoleOnly || h.ReplicationOnly {
 		return needs, nil
 	}
-	return auth.Cluster(auth.Get).Needs(needs, req)
+	return acl.Cluster(acl.Get).Needs(needs, req)
 })

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/auth"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/tablelog"
 	"rmq/broker/internal/transaction"
 	"rmq/internal/disk/format"
+	"rmq/internal/wire/acl"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -113,7 +113,7 @@ func IsOfGroup[T string | []byte](topic T) bool {
 // Destination returns the topic in which consumers find a message: its topic, unless it waits for its time or for the end
 // of its transaction.
 func Destination(m *message.Record) []byte {
-	if auth.IsShared(m.Topic) {
+	if acl.IsShared(m.Topic) {
 		if topic := m.Properties.Get(message.PropRealTopic); len(topic) > 0 {
 			return topic
 		}

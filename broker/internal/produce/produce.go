@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/auth"
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/delay"
 	"rmq/broker/internal/fair"
@@ -23,6 +22,7 @@ import (
 	"rmq/engine"
 	"rmq/internal/base/memory"
 	"rmq/internal/base/run"
+	"rmq/internal/wire/acl"
 	"rmq/message"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -108,28 +108,28 @@ func New(
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
 	send := func(c *rpc.Conn, req *protocol.Command) { svc.ServeSend(svc.Conns.Of(c), req) }
-	m.RegisterHot(protocol.RequestSendMessage, rpc.FamilySend, auth.Send, send)
-	m.RegisterHot(protocol.RequestSendMessageV2, rpc.FamilySend, auth.Send, send)
-	m.RegisterHot(protocol.RequestSendBatchMessage, rpc.FamilySend, auth.Send, send)
+	m.RegisterHot(protocol.RequestSendMessage, rpc.FamilySend, acl.Send, send)
+	m.RegisterHot(protocol.RequestSendMessageV2, rpc.FamilySend, acl.Send, send)
+	m.RegisterHot(protocol.RequestSendBatchMessage, rpc.FamilySend, acl.Send, send)
 
-	m.RegisterHot(protocol.RequestTimeSends, rpc.FamilyAdmin, auth.Cluster(auth.Get), svc.timeSends)
-	m.Register(protocol.RequestGetSendEvents, rpc.FamilyAdmin, auth.Cluster(auth.Get), rpc.Handle(svc.sendEvents))
+	m.RegisterHot(protocol.RequestTimeSends, rpc.FamilyAdmin, acl.Cluster(acl.Get), svc.timeSends)
+	m.Register(protocol.RequestGetSendEvents, rpc.FamilyAdmin, acl.Cluster(acl.Get), rpc.Handle(svc.sendEvents))
 
 	reply := func(c *rpc.Conn, req *protocol.Command) { svc.replies.serve(svc.Conns.Of(c), req) }
-	m.RegisterHot(protocol.RequestSendReplyMessage, rpc.FamilySend, auth.Send, reply)
-	m.RegisterHot(protocol.RequestSendReplyMessageV2, rpc.FamilySend, auth.Send, reply)
+	m.RegisterHot(protocol.RequestSendReplyMessage, rpc.FamilySend, acl.Send, reply)
+	m.RegisterHot(protocol.RequestSendReplyMessageV2, rpc.FamilySend, acl.Send, reply)
 
-	m.Register(protocol.RequestConsumerSendMsgBack, rpc.FamilySend, auth.Group("group", auth.Sub), svc.sendBack)
+	m.Register(protocol.RequestConsumerSendMsgBack, rpc.FamilySend, acl.Group("group", acl.Sub), svc.sendBack)
 	m.ReadsAtOffset(protocol.RequestConsumerSendMsgBack)
 	recall := m.ByLeader(rpc.Handle(svc.recallMessage))
-	m.Register(protocol.RequestRecallMessage, rpc.FamilySend, auth.Topic("topic", auth.Pub), recall)
+	m.Register(protocol.RequestRecallMessage, rpc.FamilySend, acl.Topic("topic", acl.Pub), recall)
 
 	// endNow ends a transaction on the reader if it can. Otherwise endTransaction does it on the executor.
 	m.Register(protocol.RequestEndTransaction, rpc.FamilyTransaction, endRight, svc.endTransaction)
 	m.Shortcut(protocol.RequestEndTransaction, svc.endNow)
 	resume := svc.mayResume(m.Relayed(rpc.Handle(svc.resumeCheck)))
 	m.Register(protocol.RequestResumeCheckHalfMessage, rpc.FamilyAdmin, resumeCheckRight, resume)
-	mayView := auth.TopicIfNamed("topic", auth.Sub|auth.Get)
+	mayView := acl.TopicIfNamed("topic", acl.Sub|acl.Get)
 	m.Register(protocol.RequestGetTransactionState, rpc.FamilyQuery, mayView, rpc.Handle(svc.transactionState))
 }
 

@@ -5,11 +5,11 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/auth"
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/reject"
+	"rmq/internal/wire/acl"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -25,7 +25,7 @@ func (cs *sendConn) dropClaimedHost(req *protocol.Command, h *protocol.SendHeade
 
 // checkRights checks the rights that a send needs beyond that to its topic. It runs on the node that the user has reached,
 // because the leader takes a forwarded send as a node's. It may block for a retry or dead-letter topic.
-func (svc *Service) checkRights(who auth.Caller, req *protocol.Command, h *protocol.SendHeader) *reject.Error {
+func (svc *Service) checkRights(who acl.Caller, req *protocol.Command, h *protocol.SendHeader) *reject.Error {
 	switch {
 	case !who.Limited():
 		return nil
@@ -55,10 +55,10 @@ func (cs *sendConn) needsMoreRights(h *protocol.SendHeader, topic *metadata.Topi
 
 // checkGivenBack checks a message that a user sends to a retry or dead-letter topic. Consumers do so when the broker has
 // not taken a message back, so the right to consume its own topic is enough.
-func (svc *Service) checkGivenBack(who auth.Caller, place []byte, props message.Properties) *reject.Error {
+func (svc *Service) checkGivenBack(who acl.Caller, place []byte, props message.Properties) *reject.Error {
 	own := svc.meta.OwnTopic(place, props)
 	if own != nil {
-		if no := who.CheckMessage(own, auth.Sub); no != nil {
+		if no := who.CheckMessage(own, acl.Sub); no != nil {
 			return metadata.Denied(no)
 		}
 	}
@@ -74,10 +74,10 @@ func (svc *Service) checkGivenBack(who auth.Caller, place []byte, props message.
 
 // checkTopicsOf checks a retry that names no topic. Consumers handle it like their other messages, so it needs the right
 // to the topics that the group subscribes to, and, since the group may be offline, to its newest retry.
-func (svc *Service) checkTopicsOf(who auth.Caller, group string) *reject.Error {
+func (svc *Service) checkTopicsOf(who acl.Caller, group string) *reject.Error {
 	if g := svc.clients.Consumers.Find(group); g != nil {
 		for topic := range g.Subscriptions() {
-			if no := who.CheckTopic([]byte(topic), auth.Sub); no != nil {
+			if no := who.CheckTopic([]byte(topic), acl.Sub); no != nil {
 				return metadata.Denied(no)
 			}
 		}
@@ -95,14 +95,14 @@ func (svc *Service) checkTopicsOf(who auth.Caller, group string) *reject.Error {
 	if parsed := message.ParseRecord(rec, &m) == nil; !parsed {
 		return nil // retention has just removed it
 	}
-	return metadata.Denied(svc.meta.CheckMessage(who, &m, auth.Sub))
+	return metadata.Denied(svc.meta.CheckMessage(who, &m, acl.Sub))
 }
 
 // checkTaken rejects a retry that none of the members of a group may consume. It would only become one of their dead letters.
 func (svc *Service) checkTaken(group string, topic []byte) *reject.Error {
 	members := svc.clients.Consumers.Members(group)
 	takes := func(ch *clients.ClientChannel) bool {
-		return ch.User == "" || svc.clients.Grants(ch, topic, auth.Sub)
+		return ch.User == "" || svc.clients.Grants(ch, topic, acl.Sub)
 	}
 	if len(members) == 0 || slices.ContainsFunc(members, takes) {
 		return nil
@@ -112,11 +112,11 @@ func (svc *Service) checkTaken(group string, topic []byte) *reject.Error {
 }
 
 // checkSendBack checks a request to give the message at pos to a group once more.
-func (svc *Service) checkSendBack(who auth.Caller, group string, pos int64) *reject.Error {
+func (svc *Service) checkSendBack(who acl.Caller, group string, pos int64) *reject.Error {
 	if !who.Limited() {
 		return nil
 	}
-	if err := svc.meta.CheckAt(who, pos, auth.Sub); err != nil {
+	if err := svc.meta.CheckAt(who, pos, acl.Sub); err != nil {
 		return reject.Of(err)
 	}
 

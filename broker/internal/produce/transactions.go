@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 
-	"rmq/auth"
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/node"
@@ -16,6 +15,7 @@ import (
 	"rmq/broker/internal/rpc"
 	"rmq/broker/internal/transaction"
 	"rmq/engine"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/holdup"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
@@ -72,14 +72,14 @@ func (svc *Service) prepareTransaction(d *node.Draft) *reject.Error {
 }
 
 // endRight ignores the topic of half messages, which Java 5.x repeats from a check. endTransaction checks the message's own.
-var endRight = auth.From(func(needs []auth.Need, req *protocol.Command) ([]auth.Need, error) {
+var endRight = acl.From(func(needs []acl.Need, req *protocol.Command) ([]acl.Need, error) {
 	if topic, _ := req.Get("topic"); string(topic) == names.TopicTransHalf {
 		return needs, nil
 	}
 	return namedTopicRight.Needs(needs, req)
 })
 
-var namedTopicRight = auth.TopicIfNamed("topic", auth.Pub)
+var namedTopicRight = acl.TopicIfNamed("topic", acl.Pub)
 
 // endTransaction takes the outcome of a transaction (37). An unknown one gets no answer.
 func (svc *Service) endTransaction(c *remoting.Conn, req *protocol.Command) *protocol.Command {
@@ -94,7 +94,7 @@ func (svc *Service) endTransaction(c *remoting.Conn, req *protocol.Command) *pro
 			"group", h.ProducerGroup, "msgId", h.MsgID, "remark", req.Remark)
 		return nil
 	}
-	if no := svc.meta.Allows(c, req, h.CommitLogOffset, auth.Pub); no != nil {
+	if no := svc.meta.Allows(c, req, h.CommitLogOffset, acl.Pub); no != nil {
 		return reject.Of(no).Answer(req)
 	}
 	if notAsked {
@@ -234,7 +234,7 @@ func (svc *Service) mayResume(f rpc.Processor) rpc.Processor {
 	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
 		id, err := message.ParseID(req.GetString("msgId"))
 		if err == nil && req.GetString("topic") != "" {
-			if no := svc.meta.Allows(c, req, id.Pos, auth.Update); no != nil {
+			if no := svc.meta.Allows(c, req, id.Pos, acl.Update); no != nil {
 				return reject.Of(no).Answer(req)
 			}
 		}
@@ -255,7 +255,7 @@ func (svc *Service) resumeCheck(_ *rpc.Exchange, h *protocol.ResumeCheckHalfMess
 
 // transactionState answers GET_TRANSACTION_STATE, for those who may view the half message.
 func (svc *Service) transactionState(x *rpc.Exchange, h *protocol.ViewMessageHeader) error {
-	if no := svc.meta.Allows(x.Conn, x.Req, h.Offset, auth.Sub|auth.Get); no != nil {
+	if no := svc.meta.Allows(x.Conn, x.Req, h.Offset, acl.Sub|acl.Get); no != nil {
 		return no
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), svc.AppendWait())
@@ -364,7 +364,7 @@ func (h TransactionHost) Stored(err error) bool {
 // mayBeAsked returns a test for producers. Any user may join a group as a producer, and a check contains the message. So only
 // members that may send to its topic get one.
 func (svc *Service) mayBeAsked(topic []byte) func(*clients.ClientChannel) bool {
-	return func(ch *clients.ClientChannel) bool { return svc.clients.Grants(ch, topic, auth.Pub) }
+	return func(ch *clients.ClientChannel) bool { return svc.clients.Grants(ch, topic, acl.Pub) }
 }
 
 // askTries is the number of producers of a group that one check tries.
@@ -403,9 +403,9 @@ func (h TransactionHost) Ask(c *transaction.Check) error {
 }
 
 // resumeCheckRight requires a right to the topic of the request, or without one to the cluster.
-var resumeCheckRight = auth.From(func(needs []auth.Need, req *protocol.Command) ([]auth.Need, error) {
+var resumeCheckRight = acl.From(func(needs []acl.Need, req *protocol.Command) ([]acl.Need, error) {
 	if req.GetString("topic") == "" {
-		return auth.Cluster(auth.Update).Needs(needs, req)
+		return acl.Cluster(acl.Update).Needs(needs, req)
 	}
-	return auth.Topic("topic", auth.Update).Needs(needs, req)
+	return acl.Topic("topic", acl.Update).Needs(needs, req)
 })

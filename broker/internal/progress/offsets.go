@@ -1,7 +1,6 @@
 package progress
 
 import (
-	"rmq/auth"
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/feature"
 	"rmq/broker/internal/metadata"
@@ -9,6 +8,7 @@ import (
 	"rmq/broker/internal/pull"
 	"rmq/broker/internal/receive"
 	"rmq/broker/internal/rpc"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 )
 
@@ -44,20 +44,20 @@ func New(
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
 	consumer := m.Family(rpc.FamilyConsumer)
-	mayQuery := rpc.GroupAndTopic("consumerGroup", auth.Sub|auth.Get)
-	mayCommit := rpc.GroupAndTopic("consumerGroup", auth.Sub|auth.Update)
+	mayQuery := rpc.GroupAndTopic("consumerGroup", acl.Sub|acl.Get)
+	mayCommit := rpc.GroupAndTopic("consumerGroup", acl.Sub|acl.Update)
 	consumer(protocol.RequestQueryConsumerOffset, mayQuery, rpc.Handle(svc.queryOffset))
 	consumer(protocol.RequestUpdateConsumerOffset, mayCommit, rpc.Handle(svc.updateOffset))
 
-	mayRead := auth.Topic("topic", auth.Sub|auth.Get)
-	mayClone := auth.Every(
-		auth.Group("srcGroup", auth.Get),
-		auth.Group("destGroup", auth.Update),
-		auth.TopicIfNamed("topic", auth.Update),
+	mayRead := acl.Topic("topic", acl.Sub|acl.Get)
+	mayClone := acl.Every(
+		acl.Group("srcGroup", acl.Get),
+		acl.Group("destGroup", acl.Update),
+		acl.TopicIfNamed("topic", acl.Update),
 	)
-	mayCorrect := auth.Every(
-		auth.GroupsIfNamed("filterGroups", ",", auth.Update),
-		rpc.GroupAndTopic("compareGroup", auth.Get),
+	mayCorrect := acl.Every(
+		acl.GroupsIfNamed("filterGroups", ",", acl.Update),
+		rpc.GroupAndTopic("compareGroup", acl.Get),
 	)
 	admin := m.Family(rpc.FamilyAdmin)
 	admin(protocol.RequestGetMaxOffset, mayRead, m.Current(rpc.Handle(svc.maxOffset)))
@@ -66,6 +66,6 @@ func (svc *Service) Routes(m *rpc.Mux) {
 	admin(protocol.RequestGetEarliestMsgStoreTime, mayRead, rpc.Handle(svc.earliestStoreTime))
 	admin(protocol.RequestCloneGroupOffset, mayClone, m.Leading(rpc.Handle(svc.cloneOffset)))
 	admin(protocol.RequestQueryCorrectionOffset, mayCorrect, rpc.Handle(svc.correctionOffset))
-	admin(protocol.RequestQueryTopicsByConsumer, auth.Group("group", auth.Get), rpc.Handle(svc.topicsByConsumer))
-	admin(protocol.RequestGetAllConsumerOffset, auth.Node, rpc.Handle(svc.allOffsets))
+	admin(protocol.RequestQueryTopicsByConsumer, acl.Group("group", acl.Get), rpc.Handle(svc.topicsByConsumer))
+	admin(protocol.RequestGetAllConsumerOffset, acl.Node, rpc.Handle(svc.allOffsets))
 }

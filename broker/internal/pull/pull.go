@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"rmq/auth"
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/longpoll"
 	"rmq/broker/internal/names"
@@ -20,6 +19,7 @@ import (
 	"rmq/internal/base/memory"
 	"rmq/internal/disk/evidence"
 	"rmq/internal/server/quota"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/filter"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
@@ -56,8 +56,8 @@ type PullParams struct {
 	Selector *filter.Selector           // of a subscription by SQL92
 	sub      *protocol.SubscriptionData // the group's subscription when the pull came; nil if it had none
 	began    time.Time
-	rules    *auth.Rules // the rules of access control that admitted the pull
-	Caller   auth.Caller
+	rules    *acl.Rules // the rules of access control that admitted the pull
+	Caller   acl.Caller
 	user     string // whose quota applies
 	beyond   bool   // the offset is outside this node's copy: the pull waits for a leader, not for records
 	led      bool   // this node led when the pull came

@@ -4,13 +4,13 @@ import (
 	"sync"
 	"time"
 
-	"rmq/auth"
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/feature"
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/rpc"
 	"rmq/internal/base/run"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -57,9 +57,9 @@ func New(n *node.Node, mux *rpc.Mux, meta *metadata.Service, members *clients.Se
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
 	serve := func(c *rpc.Conn, req *protocol.Command) { svc.ServePull(svc.Conns.Of(c), req) }
-	m.RegisterHot(protocol.RequestPullMessage, rpc.FamilyPull, auth.PullOrLook, serve)
-	m.RegisterHot(protocol.RequestLitePullMessage, rpc.FamilyLitePull, auth.PullOrLook, serve)
-	m.Register(protocol.RequestCheckClientConfig, rpc.FamilyClient, auth.CheckClient, rpc.Handle(svc.checkClientConfig))
+	m.RegisterHot(protocol.RequestPullMessage, rpc.FamilyPull, acl.PullOrLook, serve)
+	m.RegisterHot(protocol.RequestLitePullMessage, rpc.FamilyLitePull, acl.PullOrLook, serve)
+	m.Register(protocol.RequestCheckClientConfig, rpc.FamilyClient, acl.CheckClient, rpc.Handle(svc.checkClientConfig))
 }
 
 // RoleChanged wakes the pulls that wait for a leader, if there is one.

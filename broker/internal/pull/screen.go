@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"slices"
 
-	"rmq/auth"
 	"rmq/broker/internal/names"
 	"rmq/broker/internal/reject"
 	"rmq/engine"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/withheld"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -15,7 +15,7 @@ import (
 
 // Screened reports whether the topic has messages of other topics, to which the reader may have no right.
 func (p *PullParams) Screened() bool {
-	return p.Caller.Limited() && (names.IsOfGroup(p.Topic.TopicName) || auth.IsShared(p.Topic.TopicName))
+	return p.Caller.Limited() && (names.IsOfGroup(p.Topic.TopicName) || acl.IsShared(p.Topic.TopicName))
 }
 
 // Screen keeps the messages of other topics from one read of a queue. The zero value is ready for a pull.
@@ -46,14 +46,14 @@ func (s *Screen) Admits(p *PullParams, m *message.Record) bool {
 	svc := p.cs.svc
 	group := p.Group.GroupName
 	stopped := s.Refusal != nil && m.QueueOffset >= s.offset
-	no := svc.meta.CheckMessage(p.Caller, m, auth.Sub)
+	no := svc.meta.CheckMessage(p.Caller, m, acl.Sub)
 	switch {
 	case no == nil:
 		return !stopped
-	case auth.IsShared(m.Topic):
+	case acl.IsShared(m.Topic):
 	case group == names.ToolsGroup:
 		s.withheld = addOnce(s.withheld, m.QueueOffset)
-	case p.Caller.CheckMessage(m.Topic, auth.Sub) != nil, s.leavesToMember(p, m):
+	case p.Caller.CheckMessage(m.Topic, acl.Sub) != nil, s.leavesToMember(p, m):
 		s.stop(m, no)
 	case string(m.Topic) != message.RetryPrefix+group:
 		if !stopped && svc.logged.Due(group+"@"+p.Topic.TopicName) {
@@ -83,7 +83,7 @@ func (s *Screen) leavesToMember(p *PullParams, m *message.Record) (yes bool) {
 		if !s.Pops && member.User == p.user {
 			return false
 		}
-		yes = yes || svc.meta.CheckMessage(svc.clients.Caller(member), m, auth.Sub) == nil
+		yes = yes || svc.meta.CheckMessage(svc.clients.Caller(member), m, acl.Sub) == nil
 	}
 	rules := svc.meta.Users.Guard.Rules()
 	if len(members) > 0 || rules == nil {
@@ -91,11 +91,11 @@ func (s *Screen) leavesToMember(p *PullParams, m *message.Record) (yes bool) {
 	}
 	return slices.ContainsFunc(rules.Table.ListUsers(""), func(u protocol.UserInfo) bool {
 		who := rules.Caller(u.Username, p.cs.Source(svc.Conf()), p.cs.ClaimedAddr())
-		return who.Limited() && who.CheckGroup([]byte(p.Group.GroupName), auth.Sub) == nil && svc.meta.CheckMessage(who, m, auth.Sub) == nil
+		return who.Limited() && who.CheckGroup([]byte(p.Group.GroupName), acl.Sub) == nil && svc.meta.CheckMessage(who, m, acl.Sub) == nil
 	})
 }
 
-func (s *Screen) stop(m *message.Record, no *auth.Refusal) {
+func (s *Screen) stop(m *message.Record, no *acl.Refusal) {
 	if s.Refusal == nil || m.QueueOffset < s.offset {
 		s.offset = m.QueueOffset
 		s.why = no.Why

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/auth"
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/delay"
 	"rmq/broker/internal/feature"
@@ -23,6 +22,7 @@ import (
 	"rmq/broker/internal/tables"
 	"rmq/engine"
 	"rmq/internal/base/run"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -43,7 +43,7 @@ type Service struct {
 	PopHolds    *popHolds
 	Lites       *liteTopics
 	modes       *requestModes
-	sweptRules  *auth.Rules // of access control, at the last sweep
+	sweptRules  *acl.Rules // of access control, at the last sweep
 	relayedPops atomic.Int32
 	popping     atomic.Int32
 	inheriting  sync.Mutex  // one InheritPops at a time
@@ -118,30 +118,30 @@ func New(
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
 	consume := m.Family(rpc.FamilyPull)
-	consume(protocol.RequestPopMessage, auth.Pull, svc.popMessage)
-	consume(protocol.RequestCancelPop, auth.Anyone, rpc.Handle(svc.cancelPop))
-	consume(protocol.RequestPeekMessage, auth.Pull, svc.peekMessage)
-	consume(protocol.RequestNotification, auth.Pull, svc.notification)
-	consume(protocol.RequestPollingInfo, auth.Pull, rpc.Handle(svc.pollingInfo))
-	consume(protocol.RequestPopLiteMessage, auth.Pull, svc.popLite)
-	consume(protocol.RequestLiteSubscriptionCtl, auth.SubscribeLite, rpc.Handle(svc.subscribeLite))
+	consume(protocol.RequestPopMessage, acl.Pull, svc.popMessage)
+	consume(protocol.RequestCancelPop, acl.Anyone, rpc.Handle(svc.cancelPop))
+	consume(protocol.RequestPeekMessage, acl.Pull, svc.peekMessage)
+	consume(protocol.RequestNotification, acl.Pull, svc.notification)
+	consume(protocol.RequestPollingInfo, acl.Pull, rpc.Handle(svc.pollingInfo))
+	consume(protocol.RequestPopLiteMessage, acl.Pull, svc.popLite)
+	consume(protocol.RequestLiteSubscriptionCtl, acl.SubscribeLite, rpc.Handle(svc.subscribeLite))
 	m.RefuseCode(protocol.RequestPopRollback, rpc.NotSupported(int32(protocol.RequestPopRollback)))
 
 	finish := m.Family(rpc.FamilyAck)
-	finish(protocol.RequestAckMessage, auth.Pull, m.Awaiting(rpc.Handle(svc.ackMessage)))
-	finish(protocol.RequestChangeMessageInvisibleTime, auth.Pull, m.Awaiting(rpc.Handle(svc.changeInvisibleTime)))
-	finish(protocol.RequestBatchAckMessage, auth.AckBatch, m.Awaiting(rpc.Handle(svc.batchAck)))
+	finish(protocol.RequestAckMessage, acl.Pull, m.Awaiting(rpc.Handle(svc.ackMessage)))
+	finish(protocol.RequestChangeMessageInvisibleTime, acl.Pull, m.Awaiting(rpc.Handle(svc.changeInvisibleTime)))
+	finish(protocol.RequestBatchAckMessage, acl.AckBatch, m.Awaiting(rpc.Handle(svc.batchAck)))
 
 	admin := m.Family(rpc.FamilyAdmin)
-	admin(protocol.RequestQueryAssignment, auth.QueryAssignment, m.ByLeader(rpc.Handle(svc.queryAssignment)))
-	admin(protocol.RequestSetMessageRequestMode, auth.SetMode, m.Leading(rpc.Handle(svc.setRequestMode)))
-	admin(protocol.RequestGetAllMessageRequestMode, auth.Cluster(auth.Get|auth.List), rpc.Handle(svc.allRequestModes))
-	admin(protocol.RequestGetBrokerLiteInfo, auth.Cluster(auth.Get), rpc.Handle(svc.brokerLiteInfo))
-	admin(protocol.RequestGetParentTopicInfo, auth.Topic("topic", auth.Get), rpc.Handle(svc.parentTopicInfo))
-	admin(protocol.RequestGetLiteTopicInfo, auth.Topic("parentTopic", auth.Get), rpc.Handle(svc.liteTopicInfo))
-	admin(protocol.RequestGetLiteClientInfo, auth.Group("group", auth.Get), rpc.Handle(svc.liteClientInfo))
-	admin(protocol.RequestGetLiteGroupInfo, auth.Group("group", auth.Get), rpc.Handle(svc.liteGroupInfo))
-	admin(protocol.RequestTriggerLiteDispatch, auth.Group("group", auth.Update), rpc.Handle(svc.triggerLiteDispatch))
+	admin(protocol.RequestQueryAssignment, acl.QueryAssignment, m.ByLeader(rpc.Handle(svc.queryAssignment)))
+	admin(protocol.RequestSetMessageRequestMode, acl.SetMode, m.Leading(rpc.Handle(svc.setRequestMode)))
+	admin(protocol.RequestGetAllMessageRequestMode, acl.Cluster(acl.Get|acl.List), rpc.Handle(svc.allRequestModes))
+	admin(protocol.RequestGetBrokerLiteInfo, acl.Cluster(acl.Get), rpc.Handle(svc.brokerLiteInfo))
+	admin(protocol.RequestGetParentTopicInfo, acl.Topic("topic", acl.Get), rpc.Handle(svc.parentTopicInfo))
+	admin(protocol.RequestGetLiteTopicInfo, acl.Topic("parentTopic", acl.Get), rpc.Handle(svc.liteTopicInfo))
+	admin(protocol.RequestGetLiteClientInfo, acl.Group("group", acl.Get), rpc.Handle(svc.liteClientInfo))
+	admin(protocol.RequestGetLiteGroupInfo, acl.Group("group", acl.Get), rpc.Handle(svc.liteGroupInfo))
+	admin(protocol.RequestTriggerLiteDispatch, acl.Group("group", acl.Update), rpc.Handle(svc.triggerLiteDispatch))
 }
 
 // Load implements [feature.Feature].

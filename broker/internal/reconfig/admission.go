@@ -9,11 +9,11 @@ import (
 	"sync"
 	"time"
 
-	"rmq/auth"
 	"rmq/broker/internal/names"
 	"rmq/internal/base/config"
 	"rmq/internal/base/run"
 	"rmq/internal/server/health"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -174,11 +174,11 @@ func (svc *Service) Unfit() error {
 
 // MayMend reports whether this node has only a switch wrong, and a super user has signed req.
 func (svc *Service) MayMend(req *protocol.Command) bool {
-	var strict auth.Guard
-	strict.Set(&auth.Rules{Authorize: true, Table: svc.meta.Users.Table()})
-	right := auth.Cluster(auth.Update)
+	var strict acl.Guard
+	strict.Set(&acl.Rules{Authorize: true, Table: svc.meta.Users.Table()})
+	right := acl.Cluster(acl.Update)
 	c := svc.fault()
-	return c != nil && c.Kind == health.AccessControlOff && strict.Check(&auth.Session{}, &right, req, false) == nil && strict.Super(req)
+	return c != nil && c.Kind == health.AccessControlOff && strict.Check(&acl.Session{}, &right, req, false) == nil && strict.Super(req)
 }
 
 // require records the value that a key has for the replicas. It ignores keys that are not switches.

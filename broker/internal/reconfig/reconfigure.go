@@ -7,7 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"rmq/auth"
 	"rmq/broker/internal/conf"
 	"rmq/broker/internal/feature"
 	"rmq/broker/internal/metadata"
@@ -19,6 +18,7 @@ import (
 	"rmq/internal/base/config"
 	"rmq/internal/base/run"
 	"rmq/internal/disk/bakfile"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -78,8 +78,8 @@ func New(
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
 	admin := m.Family(rpc.FamilyAdmin)
-	admin(protocol.RequestGetBrokerConfig, auth.Cluster(auth.Get), rpc.Handle(svc.brokerConfig))
-	admin(protocol.RequestUpdateBrokerConfig, auth.Cluster(auth.Update), rpc.Handle(svc.updateBrokerConfig))
+	admin(protocol.RequestGetBrokerConfig, acl.Cluster(acl.Get), rpc.Handle(svc.brokerConfig))
+	admin(protocol.RequestUpdateBrokerConfig, acl.Cluster(acl.Update), rpc.Handle(svc.updateBrokerConfig))
 }
 
 // Restore puts the changes of earlier processes in force. It is called before any feature loads.

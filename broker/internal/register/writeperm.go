@@ -3,10 +3,10 @@ package register
 import (
 	"context"
 
-	"rmq/auth"
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"
 	"rmq/internal/wire/retire"
 	"rmq/remoting/protocol"
@@ -18,8 +18,8 @@ import (
 func (svc *Service) Routes(m *rpc.Mux) {
 	set := m.Leading(rpc.Handle(svc.setWritePerm))
 	admin := m.Family(rpc.FamilyAdmin)
-	admin(protocol.RequestWipeWritePermOfBroker, auth.Cluster(auth.Update), set)
-	admin(protocol.RequestAddWritePermOfBroker, auth.Cluster(auth.Update), set)
+	admin(protocol.RequestWipeWritePermOfBroker, acl.Cluster(acl.Update), set)
+	admin(protocol.RequestAddWritePermOfBroker, acl.Cluster(acl.Update), set)
 	svc.Registrar.handler = &nameServerHandler{registrar: svc.Registrar, setWritePerm: set}
 }
 

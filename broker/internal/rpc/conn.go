@@ -5,10 +5,10 @@ import (
 	"net/netip"
 	"sync/atomic"
 
-	"rmq/auth"
 	"rmq/broker/internal/conf"
 	"rmq/broker/internal/reject"
 	"rmq/internal/base/memory"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -19,7 +19,7 @@ type Conn struct {
 	Peer netip.AddrPort
 	fast bool // the client connected to the fast port
 
-	User     auth.Session                   // owned by the reader of the connection
+	User     acl.Session                    // owned by the reader of the connection
 	Admitted Judged                         // the same: the last state in which its address was admitted
 	Claimed  atomic.Pointer[netip.AddrPort] // the client that an unproven FORWARD_FOR has named
 	sender   atomic.Pointer[Sender]

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/auth"
 	"rmq/broker/internal/node"
 	"rmq/broker/internal/reject"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -33,8 +33,8 @@ type Mux struct {
 func New(n *node.Node) *Mux {
 	mux := &Mux{Node: n, born: time.Now()}
 	mux.tick(mux.born)
-	mux.Register(protocol.RequestForwardFor, familyReader, auth.Anyone, mux.forwardFor)
-	mux.Register(protocol.RequestGetPermit, familyReader, auth.User, permit)
+	mux.Register(protocol.RequestForwardFor, familyReader, acl.Anyone, mux.forwardFor)
+	mux.Register(protocol.RequestGetPermit, familyReader, acl.User, permit)
 	return mux
 }
 
@@ -55,7 +55,7 @@ type Route struct {
 	Refusal *reject.Error
 	byPos   bool // the field "offset" of the request is a position of the log, which may be in the bucket
 	slowly  bool // not served on the fast port
-	Right   auth.Right
+	Right   acl.Right
 	latency rpcLatency
 
 	// The hooks of the interceptors, in the order in which they run.
@@ -105,7 +105,7 @@ type Processor func(c *remoting.Conn, req *protocol.Command) *protocol.Command
 
 // Register routes the requests of a code to p, which runs on the executor of family f. With familyReader it runs on
 // the reader of the connection and must not block.
-func (mux *Mux) Register(code protocol.RequestCode, f Family, right auth.Right, p Processor) {
+func (mux *Mux) Register(code protocol.RequestCode, f Family, right acl.Right, p Processor) {
 	mux.Routes.set(code, &Route{
 		Family:  f,
 		Right:   right,
@@ -114,8 +114,8 @@ func (mux *Mux) Register(code protocol.RequestCode, f Family, right auth.Right, 
 }
 
 // Family returns register for one family.
-func (mux *Mux) Family(f Family) func(code protocol.RequestCode, right auth.Right, p Processor) {
-	return func(code protocol.RequestCode, right auth.Right, p Processor) {
+func (mux *Mux) Family(f Family) func(code protocol.RequestCode, right acl.Right, p Processor) {
+	return func(code protocol.RequestCode, right acl.Right, p Processor) {
 		mux.Register(code, f, right, p)
 	}
 }
@@ -129,7 +129,7 @@ func (mux *Mux) Shortcut(code protocol.RequestCode, now func(c *remoting.Conn, r
 func (mux *Mux) RegisterHot(
 	code protocol.RequestCode,
 	fam Family,
-	right auth.Right,
+	right acl.Right,
 	f func(cs *Conn, req *protocol.Command),
 ) {
 	isPull := fam == FamilyPull || fam == FamilyLitePull
@@ -144,7 +144,7 @@ func (mux *Mux) RegisterHot(
 // RefuseCode refuses the requests of a code that is known but not supported.
 func (mux *Mux) RefuseCode(code protocol.RequestCode, why string) {
 	no := reject.New(protocol.ResponseRequestCodeNotSupported, why)
-	mux.Routes.set(code, &Route{Right: auth.Anyone, Refusal: no})
+	mux.Routes.set(code, &Route{Right: acl.Anyone, Refusal: no})
 }
 
 // ReadsAtOffset declares that a registered request reads the message at the position in its field "offset".

@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/auth"
 	"rmq/broker/internal/clients"
 	"rmq/broker/internal/feature"
 	"rmq/broker/internal/node"
@@ -13,6 +12,7 @@ import (
 	"rmq/broker/internal/rpc"
 	"rmq/broker/internal/tables"
 	"rmq/internal/base/run"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -45,10 +45,10 @@ func New(
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
 	admin := m.Family(rpc.FamilyAdmin)
-	admin(protocol.RequestPromoteReplica, auth.Cluster(auth.Update), rpc.Handle(svc.promote))
-	admin(protocol.RequestTransferLeader, auth.Cluster(auth.Update), rpc.Handle(svc.transferLeader))
-	admin(protocol.RequestChangeMember, auth.Cluster(auth.Update), rpc.Handle(svc.changeMember))
-	admin(protocol.RequestMergeOffsets, auth.Node, m.Leading(rpc.Handle(svc.mergeOffsets)))
+	admin(protocol.RequestPromoteReplica, acl.Cluster(acl.Update), rpc.Handle(svc.promote))
+	admin(protocol.RequestTransferLeader, acl.Cluster(acl.Update), rpc.Handle(svc.transferLeader))
+	admin(protocol.RequestChangeMember, acl.Cluster(acl.Update), rpc.Handle(svc.changeMember))
+	admin(protocol.RequestMergeOffsets, acl.Node, m.Leading(rpc.Handle(svc.mergeOffsets)))
 }
 
 // Load implements [feature.Feature].

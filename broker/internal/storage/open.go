@@ -12,7 +12,6 @@ import (
 	"strconv"
 	"strings"
 
-	"rmq/auth"
 	"rmq/broker/internal/conf"
 	"rmq/broker/internal/node"
 	"rmq/engine"
@@ -22,6 +21,7 @@ import (
 	"rmq/internal/base/vfs"
 	"rmq/internal/replica/ha"
 	"rmq/internal/replica/raftlog"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -285,7 +285,7 @@ func (svc *Service) openPair(
 	if svc.Settings.Load().Origin("brokerRole") == config.Default {
 		po.MayReplace = func(from netip.Addr) bool {
 			c := svc.Conf()
-			admins := auth.AnonymousAdmins{From: c.AnonymousAdminFrom}
+			admins := acl.AnonymousAdmins{From: c.AnonymousAdminFrom}
 			return c.ControllerMode || !from.IsValid() || from.IsLoopback() || admins.Admits(from)
 		}
 	}

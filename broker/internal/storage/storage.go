@@ -7,7 +7,6 @@ import (
 	"iter"
 	"sync"
 
-	"rmq/auth"
 	"rmq/broker/internal/feature"
 	"rmq/broker/internal/metadata"
 	"rmq/broker/internal/node"
@@ -23,6 +22,7 @@ import (
 	"rmq/internal/server/health"
 	"rmq/internal/server/witness"
 	"rmq/internal/storeevents"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -77,7 +77,7 @@ func New(
 
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
-	m.Register(protocol.RequestScrub, rpc.FamilyAdmin, auth.Cluster(auth.Update), rpc.Handle(svc.scrub))
+	m.Register(protocol.RequestScrub, rpc.FamilyAdmin, acl.Cluster(acl.Update), rpc.Handle(svc.scrub))
 }
 
 // OpenStore opens the storage under the memory limit.

@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
-	"rmq/auth"
 	"rmq/broker/internal/reject"
 	"rmq/broker/internal/rpc"
 	"rmq/broker/internal/tier"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 )
 
@@ -21,8 +21,8 @@ const (
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
 	admin := m.Family(rpc.FamilyAdmin)
-	admin(protocol.RequestGiveUpObject, auth.Cluster(auth.Update), rpc.Handle(svc.giveUp))
-	admin(protocol.RequestRenewBucket, auth.Cluster(auth.Update), rpc.Handle(svc.renew))
+	admin(protocol.RequestGiveUpObject, acl.Cluster(acl.Update), rpc.Handle(svc.giveUp))
+	admin(protocol.RequestRenewBucket, acl.Cluster(acl.Update), rpc.Handle(svc.renew))
 }
 
 // giveUp answers GIVE_UP_OBJECT.

@@ -17,6 +17,7 @@ import (
 	"rmq/internal/base/run"
 	"rmq/internal/server/certs"
 	"rmq/internal/server/daemon"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -110,7 +111,7 @@ func browserAddr(r *http.Request) netip.AddrPort {
 	from, err := netip.ParseAddrPort(r.RemoteAddr)
 	switch {
 	case err != nil || daemon.Proxied(r):
-		return netip.AddrPortFrom(auth.Hidden, from.Port())
+		return netip.AddrPortFrom(acl.Hidden, from.Port())
 	case from.Addr().IsLoopback():
 		return netip.AddrPort{}
 	}
@@ -153,7 +154,7 @@ func (a *access) forwardFor(conn net.Conn) error {
 	req := protocol.NewRequest(protocol.RequestForwardFor)
 	req.Add(protocol.ExtForwardedFor, a.from.String())
 	if a.hasSecret() {
-		auth.NewSigner(a.o.Credentials).Sign(req)
+		acl.NewSigner(a.o.Credentials).Sign(req)
 	}
 	if _, err := conn.Write(protocol.AppendCommand(nil, req)); err != nil {
 		return err

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"sync"
 
-	"rmq/auth"
 	"rmq/client"
 	"rmq/internal/front/overview"
+	"rmq/internal/wire/acl"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -60,7 +60,7 @@ func viewClients(ctx context.Context, v *visit) (any, error) {
 	var all connections
 	var errs []error
 	// Producer groups belong to no topic, so no right to a topic covers them.
-	if d.Kind == "producer" || d.Kind == "" && v.access.mayCluster("", auth.Get) {
+	if d.Kind == "producer" || d.Kind == "" && v.access.mayCluster("", acl.Get) {
 		errs = append(errs, all.producers(ctx, v))
 	}
 	if d.Kind != "producer" {

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/auth"
 	"rmq/client"
 	"rmq/internal/front/overview"
 	"rmq/internal/server/health"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -61,7 +61,7 @@ func viewCluster(ctx context.Context, v *visit) (any, error) {
 // addStates gives each row the status of its node, and adds rows for the nodes that no name server lists.
 func (d *clusterView) addStates(v *visit) {
 	for _, n := range d.Health.Nodes {
-		if n.Broker == "" || !v.access.mayCluster(n.Cluster, auth.Get) {
+		if n.Broker == "" || !v.access.mayCluster(n.Cluster, acl.Get) {
 			continue
 		}
 		i := slices.IndexFunc(d.Brokers, func(b brokerRow) bool { return n.Addr != "" && b.Addr == n.Addr })
@@ -79,7 +79,7 @@ func (d *clusterView) addStates(v *visit) {
 
 // askLoads fills in the figures of the registered brokers.
 func (d *clusterView) askLoads(ctx context.Context, v *visit) error {
-	if !v.access.mayCluster("", auth.Get) {
+	if !v.access.mayCluster("", acl.Get) {
 		d.Quotas = limiting(ctx, v, "", "")
 		return nil
 	}

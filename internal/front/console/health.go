@@ -5,10 +5,10 @@ import (
 	"errors"
 	"slices"
 
-	"rmq/auth"
 	"rmq/internal/front/overview"
 	"rmq/internal/front/userdiff"
 	"rmq/internal/server/health"
+	"rmq/internal/wire/acl"
 )
 
 // healthView is the account of package health. The console adds no judgement of its own.
@@ -24,7 +24,7 @@ type fault struct {
 
 // askHealth returns nil if the console cannot get the account for this login.
 func askHealth(ctx context.Context, v *visit) *healthView {
-	if !v.access.hasSecret() && !v.access.mayCluster("", auth.Get) {
+	if !v.access.hasSecret() && !v.access.mayCluster("", acl.Get) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*partTime)
@@ -33,7 +33,7 @@ func askHealth(ctx context.Context, v *visit) *healthView {
 	for _, n := range d.Nodes {
 		for _, c := range n.Conditions {
 			// The details may name keys, files and the topics of others.
-			if !v.access.mayCluster(n.Cluster, auth.Get) {
+			if !v.access.mayCluster(n.Cluster, acl.Get) {
 				c.What = string(c.Kind)
 				c.Action = ""
 			}

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"rmq/auth"
 	"rmq/client"
 	"rmq/internal/front/overview"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 )
 
@@ -185,7 +185,7 @@ func viewLite(ctx context.Context, v *visit) (any, error) {
 		d.Count += info.TopicOffset.MaxOffset - info.TopicOffset.MinOffset
 		d.Last = max(d.Last, info.TopicOffset.LastUpdateTimestamp)
 		for _, s := range info.Subscriber {
-			if v.access.may(auth.GroupResource, s.Group, auth.All) {
+			if v.access.may(acl.GroupResource, s.Group, acl.All) {
 				clients[s.Group] = append(clients[s.Group], s.ClientID)
 			}
 		}

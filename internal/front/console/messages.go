@@ -13,9 +13,9 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"rmq/auth"
 	"rmq/client"
 	"rmq/internal/front/overview"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/withheld"
 	"rmq/message"
 )
@@ -209,7 +209,7 @@ func viewMessages(ctx context.Context, v *visit) (any, error) {
 func foundRow(ctx context.Context, v *visit, m *client.MessageExt) messageRow {
 	row := newMessageRow(ctx, m)
 	// Reading a queue needs Sub. Get is enough to read a message by its id.
-	if isWaiting(m) || !v.access.may(auth.TopicResource, m.Topic, auth.Sub) {
+	if isWaiting(m) || !v.access.may(acl.TopicResource, m.Topic, acl.Sub) {
 		row.At = m.OffsetID()
 	}
 	if isWaiting(m) {

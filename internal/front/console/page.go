@@ -15,8 +15,8 @@ import (
 	"sync"
 	"time"
 
-	"rmq/auth"
 	"rmq/client"
+	"rmq/internal/wire/acl"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -265,7 +265,7 @@ func (c *Console) render(
 		s.Token = c.token(a.login)
 		_, s.Session = c.sessions.find(sessionID(r))
 		for _, p := range pages {
-			if p.nav == p.path && (!p.ofCluster || a.mayCluster("", auth.Get)) {
+			if p.nav == p.path && (!p.ofCluster || a.mayCluster("", acl.Get)) {
 				s.Pages = append(s.Pages, p)
 			}
 		}

@@ -5,25 +5,25 @@ import (
 	"slices"
 	"time"
 
-	"rmq/auth"
 	"rmq/internal/front/overview"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 )
 
 // permits are the rights of a user at some brokers. One that allows is enough.
-type permits []*auth.Permit
+type permits []*acl.Permit
 
-func (all permits) allow(t auth.ResourceType, name string, oneOf auth.Actions) bool {
-	return slices.ContainsFunc(all, func(p *auth.Permit) bool { return p.Allows(t, name, oneOf) })
+func (all permits) allow(t acl.ResourceType, name string, oneOf acl.Actions) bool {
+	return slices.ContainsFunc(all, func(p *acl.Permit) bool { return p.Allows(t, name, oneOf) })
 }
 
 // seesTopic and seesGroup report whether the user has any right to the resource. It then sees its name and its figures.
-func (all permits) seesTopic(name string) bool { return all.allow(auth.TopicResource, name, auth.All) }
-func (all permits) seesGroup(name string) bool { return all.allow(auth.GroupResource, name, auth.All) }
+func (all permits) seesTopic(name string) bool { return all.allow(acl.TopicResource, name, acl.All) }
+func (all permits) seesGroup(name string) bool { return all.allow(acl.GroupResource, name, acl.All) }
 
 // seesUser reports whether the user may see the name and the quotas of a user.
 func (all permits) seesUser(name string) bool {
-	return all[0].User == name || all.allow(auth.ClusterResource, "", auth.Get)
+	return all[0].User == name || all.allow(acl.ClusterResource, "", acl.Get)
 }
 
 func (all permits) seesQuota(q protocol.QuotaUsage) bool {
@@ -37,21 +37,21 @@ func (all permits) seesQuota(q protocol.QuotaUsage) bool {
 }
 
 // may reports whether the login has one of the rights to a resource. The cluster needs no name.
-func (a *access) may(t auth.ResourceType, name string, oneOf auth.Actions) bool {
+func (a *access) may(t acl.ResourceType, name string, oneOf acl.Actions) bool {
 	return !a.user || a.permits.allow(t, name, oneOf)
 }
 
 // mayCluster is may for one cluster of several; "" means any.
-func (a *access) mayCluster(name string, oneOf auth.Actions) bool {
-	return !a.user || slices.ContainsFunc(a.permits, func(p *auth.Permit) bool {
-		return (name == "" || p.Cluster == name) && p.Allows(auth.ClusterResource, "", oneOf)
+func (a *access) mayCluster(name string, oneOf acl.Actions) bool {
+	return !a.user || slices.ContainsFunc(a.permits, func(p *acl.Permit) bool {
+		return (name == "" || p.Cluster == name) && p.Allows(acl.ClusterResource, "", oneOf)
 	})
 }
 
 // mayEnter reports whether the cluster of a broker has accepted the login.
 func (a *access) mayEnter(broker string) bool {
 	for _, v := range a.verdicts {
-		if v.Name == broker && slices.ContainsFunc(a.permits, func(p *auth.Permit) bool { return p.Cluster == v.Cluster }) {
+		if v.Name == broker && slices.ContainsFunc(a.permits, func(p *acl.Permit) bool { return p.Cluster == v.Cluster }) {
 			return true
 		}
 	}
@@ -60,24 +60,24 @@ func (a *access) mayEnter(broker string) bool {
 
 // May is may for templates, which leave out the forms that a broker would reject.
 func (a *access) May(action, kind, name string) (bool, error) {
-	actions, err := auth.ParseActions([]string{action})
+	actions, err := acl.ParseActions([]string{action})
 	if err != nil {
 		return false, err
 	}
-	r, err := auth.ParseResource(kind + ":*")
+	r, err := acl.ParseResource(kind + ":*")
 	return err == nil && a.may(r.Type, name, actions), err
 }
 
 // Super reports whether the login may do everything.
 func (a *access) Super() bool {
-	return !a.user || slices.ContainsFunc(a.permits, func(p *auth.Permit) bool { return p.Super })
+	return !a.user || slices.ContainsFunc(a.permits, func(p *acl.Permit) bool { return p.Super })
 }
 
 // verdict is the response of one broker to GET_PERMIT.
 type verdict struct {
 	overview.Node
 	done   chan struct{} // closed when one of the following is set
-	permit *auth.Permit
+	permit *acl.Permit
 	err    error
 }
 
@@ -88,7 +88,7 @@ func (v *verdict) requires() bool { return v.rejects() || v.err == nil && v.perm
 
 // permitAt returns the rights of the user at a broker. It fails unless that broker has accepted the login: one without
 // users would give it the rights of the console's host.
-func (a *access) permitAt(ctx context.Context, addr string) (*auth.Permit, error) {
+func (a *access) permitAt(ctx context.Context, addr string) (*acl.Permit, error) {
 	v := a.verdicts[addr]
 	if v == nil {
 		return nil, say("%s is neither a broker nor a name server of this cluster", addr)
@@ -150,7 +150,7 @@ func (c *Console) askBrokers(ctx context.Context, a *access) ([]*verdict, error)
 	return slices.DeleteFunc(all, func(v *verdict) bool { return v.ID != protocol.MasterID && led[v.Name] }), nil
 }
 
-func (a *access) askPermit(ctx context.Context, addr string) (*auth.Permit, error) {
+func (a *access) askPermit(ctx context.Context, addr string) (*acl.Permit, error) {
 	ctx, cancel := context.WithTimeout(ctx, verdictTime)
 	defer cancel()
 	resp, err := a.client.Admin().Invoke(ctx, addr, protocol.RequestGetPermit, nil, nil)
@@ -160,7 +160,7 @@ func (a *access) askPermit(ctx context.Context, addr string) (*auth.Permit, erro
 	if err != nil {
 		return nil, err
 	}
-	return auth.ParsePermit(resp.Body)
+	return acl.ParsePermit(resp.Body)
 }
 
 // brokers returns the registered brokers. If the name servers list none, it returns the last list, so that people

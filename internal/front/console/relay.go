@@ -6,8 +6,8 @@ import (
 	"maps"
 	"slices"
 
-	"rmq/auth"
 	"rmq/client"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/holdup"
 	"rmq/remoting/protocol"
 )
@@ -101,20 +101,20 @@ func (a *access) toNameServer(
 
 	// These two follow the deletion of a topic at its brokers.
 	case protocol.RequestDeleteTopicInNameServer:
-		allowed = a.may(auth.TopicResource, topic, auth.Delete)
+		allowed = a.may(acl.TopicResource, topic, acl.Delete)
 		req.Add(extLogin, a.Name)
 	case protocol.RequestDeleteKVConfig:
-		allowed = req.GetString("namespace") == client.OrderNamespace && a.may(auth.TopicResource, req.GetString("key"), auth.Delete)
+		allowed = req.GetString("namespace") == client.OrderNamespace && a.may(acl.TopicResource, req.GetString("key"), acl.Delete)
 		req.Add(extLogin, a.Name)
 
 	case protocol.RequestWipeWritePermOfBroker, protocol.RequestAddWritePermOfBroker:
 		for _, v := range a.verdicts {
-			allowed = allowed || v.Name == req.GetString("brokerName") && a.mayCluster(v.Cluster, auth.Update)
+			allowed = allowed || v.Name == req.GetString("brokerName") && a.mayCluster(v.Cluster, acl.Update)
 		}
 		send = asLogin
 		need = "Update on the cluster"
 	case protocol.RequestGetNameServerConfig:
-		allowed = a.mayCluster("", auth.Get)
+		allowed = a.mayCluster("", acl.Get)
 		send = asLogin
 		need = "Get on the cluster"
 	default:

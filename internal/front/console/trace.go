@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"rmq/auth"
 	"rmq/client"
 	"rmq/internal/front/overview"
+	"rmq/internal/wire/acl"
 )
 
 var tracePage = &page{
@@ -96,13 +96,13 @@ func viewTrace(ctx context.Context, v *visit) (any, error) {
 // trim removes from a trace what the login may not see, and reports whether anything is left.
 func (a *access) trim(t *overview.Trace) bool {
 	t.Sends = slices.DeleteFunc(t.Sends, func(s overview.TracedSend) bool {
-		return !a.may(auth.TopicResource, s.Topic, auth.All)
+		return !a.may(acl.TopicResource, s.Topic, acl.All)
 	})
 	t.Ends = slices.DeleteFunc(t.Ends, func(e overview.TracedEnd) bool {
-		return !a.may(auth.TopicResource, e.Topic, auth.All)
+		return !a.may(acl.TopicResource, e.Topic, acl.All)
 	})
 	t.Attempts = slices.DeleteFunc(t.Attempts, func(at *overview.TracedAttempt) bool {
-		return !a.may(auth.GroupResource, at.Group, auth.All)
+		return !a.may(acl.GroupResource, at.Group, acl.All)
 	})
 	// Producers choose the ids, so sends to several topics may share one.
 	t.Topic = ""

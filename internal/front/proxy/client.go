@@ -14,6 +14,7 @@ import (
 
 	"rmq/auth"
 	"rmq/internal/base/memory"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"
 	v2 "rmq/internal/wire/v2"
 	"rmq/remoting/protocol"
@@ -44,7 +45,7 @@ type client struct {
 
 	signing     sync.Mutex
 	credentials auth.Credentials
-	signer      *auth.Signer // nil: requests go unsigned
+	signer      *acl.Signer // nil: requests go unsigned
 
 	mu       sync.Mutex
 	language protocol.Language
@@ -120,7 +121,7 @@ func (c *client) signWith(credentials auth.Credentials) {
 	defer c.signing.Unlock()
 	if credentials != c.credentials {
 		c.credentials = credentials
-		c.signer = auth.NewSigner(credentials)
+		c.signer = acl.NewSigner(credentials)
 	}
 }
 

@@ -15,9 +15,9 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"rmq/auth"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/server/certs/certtest"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"
 	v2 "rmq/internal/wire/v2"
 	"rmq/message"
@@ -34,7 +34,7 @@ func from(ip string) grpc.DialOption {
 
 // allow creates the user shop, who may send to all topics from the addresses.
 func (r *running) allow(t *testing.T, addrs ...string) {
-	require.NoError(t, r.b.Users.Change(func(t *auth.Table) (*auth.Table, error) {
+	require.NoError(t, r.b.Users.Change(func(t *acl.Table) (*acl.Table, error) {
 		t, err := t.CreateUser(protocol.UserInfo{Username: "shop", Password: "secret-2"})
 		if err != nil {
 			return nil, err
@@ -59,7 +59,7 @@ func TestClientChanges(t *testing.T) {
 	require.Equal(t, v2.Code_OK, r.user(t, "p1", from("127.0.0.77")).signed("shop", "secret-2").trySend("t").Code)
 	require.Equal(t, v2.Code_UNAUTHORIZED, r.user(t, "p1", from("127.0.0.78")).signed("shop", "secret-2").trySend("t").Code)
 
-	require.NoError(t, r.b.Users.Change(func(t *auth.Table) (*auth.Table, error) {
+	require.NoError(t, r.b.Users.Change(func(t *acl.Table) (*acl.Table, error) {
 		return t.UpdateUser(protocol.UserInfo{Username: "shop", Password: "secret-3"})
 	}))
 	st := r.user(t, "p1", from("127.0.0.77")).signed("shop", "secret-3").trySend("t")

@@ -12,6 +12,7 @@ import (
 
 	"rmq/auth"
 	"rmq/broker"
+	"rmq/internal/wire/acl"
 	v2 "rmq/internal/wire/v2"
 	"rmq/remoting/protocol"
 )
@@ -130,7 +131,7 @@ func (s *Server) login(ctx context.Context) (auth.Credentials, string) {
 func (s *Server) checkRoute(c *client, topic string) *v2.Status {
 	from := s.broker.Config().Source(c.host, netip.Addr{})
 	who := s.broker.Users.Guard.Rules().Caller(c.user, from, netip.Addr{})
-	if no := who.CheckTopic([]byte(topic), auth.Route); no != nil {
+	if no := who.CheckTopic([]byte(topic), acl.Route); no != nil {
 		return statusf(v2.Code_UNAUTHORIZED, "%s", no.Remark)
 	}
 	return nil

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"rmq/auth"
+	"rmq/internal/wire/acl"
 	v2 "rmq/internal/wire/v2"
 	"rmq/remoting/protocol"
 )
@@ -29,7 +29,7 @@ func TestRoutesNeedARight(t *testing.T) {
 	require.Equal(t, v2.Code_OK, route("orders"))
 	require.Equal(t, v2.Code_UNAUTHORIZED, route("wages"))
 
-	require.NoError(t, r.b.Users.Change(func(t *auth.Table) (*auth.Table, error) {
+	require.NoError(t, r.b.Users.Change(func(t *acl.Table) (*acl.Table, error) {
 		return t.UpdateUser(protocol.UserInfo{Username: "shop", UserStatus: protocol.UserDisabled})
 	}))
 	require.Equal(t, v2.Code_UNAUTHORIZED, route("orders"))

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"rmq/auth"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 )
 
@@ -56,7 +56,7 @@ func (s *Server) signAsNode(req *protocol.Command) bool {
 	if node.AccessKey == "" {
 		return false
 	}
-	auth.NewSigner(node).Sign(req)
+	acl.NewSigner(node).Sign(req)
 	return true
 }
 

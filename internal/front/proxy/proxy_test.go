@@ -20,10 +20,10 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"rmq/auth"
 	"rmq/broker"
 	"rmq/internal/base/config"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/wire/acl"
 	v2 "rmq/internal/wire/v2"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -259,7 +259,7 @@ func TestSigned(t *testing.T) {
 	r := newPlace(t, withUsers...).start(t)
 	signed := func(name, secret string) *user { return r.user(t, name).signed(name, secret) }
 	signed("admin", "secret-1").send(note("t", "1", "a"))
-	require.NoError(t, r.b.Users.Change(func(t *auth.Table) (*auth.Table, error) {
+	require.NoError(t, r.b.Users.Change(func(t *acl.Table) (*acl.Table, error) {
 		return t.CreateUser(protocol.UserInfo{Username: "guest", Password: "secret-2"})
 	}))
 	for _, c := range []struct {

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"rmq/auth"
 	"rmq/internal/base/memory"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 )
 
@@ -79,8 +79,8 @@ type Conn struct {
 	allowance allowance
 
 	mu        sync.Mutex
-	signer    *auth.Signer // of requests; nil: they go unsigned
-	eased     sync.Cond    // unsent fell, or the connection closed
+	signer    *acl.Signer // of requests; nil: they go unsigned
+	eased     sync.Cond   // unsent fell, or the connection closed
 	calls     callTable
 	out       *outbox   // waits for a writer; nil when empty
 	partial   *outbox   // a writer could not finish it; waits for a goroutine that may block
@@ -114,7 +114,7 @@ func newConn(ep *endpoint, nc net.Conn, listener string) (*Conn, error) {
 	}
 	c.eased.L = &c.mu
 	if ep.credentials.AccessKey != "" {
-		c.signer = auth.NewSigner(ep.credentials)
+		c.signer = acl.NewSigner(ep.credentials)
 	}
 	now := ep.clock.Load()
 	c.active.Store(now)

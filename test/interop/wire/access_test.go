@@ -12,7 +12,7 @@ import (
 
 	"rmq/broker"
 	"rmq/namesrv"
-	"rmq/test/access"
+	"rmq/test/internal/access"
 )
 
 // TestAccessControl proves that unmodified clients and tools of both release lines sign as our brokers and name servers want it, in both

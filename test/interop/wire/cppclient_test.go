@@ -14,7 +14,7 @@ import (
 
 	"rmq/client"
 	"rmq/remoting/protocol"
-	"rmq/test/access"
+	"rmq/test/internal/access"
 )
 
 // TestCPPClient proves that the C++ client of Apache works with servers that have users: sends, orderly sends, transactions with their

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"rmq/test/goclient"
+	"rmq/test/internal/goclient"
 )
 
 // Proves that our Go client works with the servers of Apache, and with ours and theirs mixed: every way to send, consumers of

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/client"
-	"rmq/test/goclient"
+	"rmq/test/internal/goclient"
 )
 
 // Proves that a Java consumer and one of ours in one group agree on who has which queue: each has its own, nothing is

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
-	"rmq/test/goclient"
+	"rmq/test/internal/goclient"
 )
 
 // Proves that a Java client of 5.x pops once mqadmin has said so, and that its group may have members that pull, and others that speak gRPC: all

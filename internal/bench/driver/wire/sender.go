@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"time"
 
-	"rmq/auth"
 	"rmq/bench"
 	"rmq/internal/disk/sendtime"
 	"rmq/internal/measure/sockets"
+	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -30,7 +30,7 @@ type slot struct {
 type sender struct {
 	s       *session
 	sockets *sockets.Set
-	signer  *auth.Signer // may be nil
+	signer  *acl.Signer // may be nil
 	slots   []slot
 	route   int64   // the route on which links were made; see lead
 	links   []*link // for each lane, one to every master
@@ -132,7 +132,7 @@ func (s *session) newSender(ctx context.Context, ops []*bench.Op, how shape) (*s
 	}
 	s.encoders = append(s.encoders, n)
 	if s.driver.Credentials.AccessKey != "" {
-		n.signer = auth.NewSigner(s.driver.Credentials)
+		n.signer = acl.NewSigner(s.driver.Credentials)
 	}
 	for i, op := range ops {
 		n.slots[i] = slot{op: op, opaque: int32(i)}

@@ -79,7 +79,7 @@ func TestMatrixDefaultLibrary(t *testing.T) {
 			_, err := s.AppendMessage(t.Context(), message.Message{Topic: "Orders", Body: []byte(strconv.Itoa(i))})
 			require.NoError(t, err)
 		}
-		fmt.Println("appended")
+		fmt.Fprintln(os.Stdout, "appended")
 		_, err := io.Copy(io.Discard, os.Stdin)
 		t.Fatalf("the program was not killed: %v", err)
 	}

@@ -40,7 +40,7 @@ func (w *world) promote() error {
 				w.transfer(master, r.Peer)
 			}
 		}
-		return nil //nolint:nilerr // as above
+		return nil
 	}
 
 	w.books.promotions++

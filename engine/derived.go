@@ -56,7 +56,7 @@ func (s *Store) scrubDerived(ctx context.Context, pace func(bytes int) error) (i
 }
 
 // loadQueues loads the queues of the store, or notes in ld that they must be rebuilt from the log.
-func (s *Store) loadQueues(ctx context.Context, ld *loaded, foreign bool) error {
+func (s *Store) loadQueues(ctx context.Context, ld *loaded, foreign, hasManifest bool) error {
 	dirs, err := topicdirs.Read(s.o.FS, s.o.QueueDir)
 	if err != nil {
 		return err
@@ -83,10 +83,10 @@ func (s *Store) loadQueues(ctx context.Context, ld *loaded, foreign bool) error 
 	t := queue.NewTable(o)
 	s.queues = t
 
-	// Corruption does not stop a start. A wrong file size in a foreign store does: the options may not fit the store.
-	// In our own they were checked against the manifest.
+	// Corruption does not stop a start. A wrong file size does if no manifest has confirmed the options: they may not fit
+	// the store. That the store looks foreign is not enough, because a corrupt checkpoint has that effect too.
 	err = t.Load(ctx)
-	wrongSize := !foreign && errors.As(err, new(*queue.SizeError))
+	wrongSize := hasManifest && errors.As(err, new(*queue.SizeError))
 	switch {
 	case wrongSize || disk.IsUnreadable(err):
 		s.o.Logger.Warn("consume queue file damaged", "err", err)

@@ -163,7 +163,7 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 	ld.Closed = s.report.Closed
 	ld.Rebooted = s.report.Rebooted
 
-	if err := s.loadQueues(ctx, ld, foreign); err != nil {
+	if err := s.loadQueues(ctx, ld, foreign, man != nil); err != nil {
 		return nil, err
 	}
 
@@ -432,12 +432,12 @@ func (s *Store) foreignStart(
 	files []*mappedfile.MappedFile,
 	low int64,
 ) (int64, error) {
-	if s.report.IndexRebuilt {
-		return low, s.queues.RecoverEnds(ctx)
-	}
 	if err := s.queues.RecoverEnds(ctx); err != nil {
 		s.o.Logger.Warn("consume queues unreadable: rebuilding them", "err", err)
 		return low, s.rebuildDerived(ctx)
+	}
+	if s.report.IndexRebuilt {
+		return low, nil
 	}
 
 	// After a clean stop only the newest segment can have records that the queues lack.

@@ -88,3 +88,32 @@ func TestShortQueueFile(t *testing.T) {
 	require.True(t, s.Recovery().QueuesRebuilt)
 	check(t, s, all)
 }
+
+// Proves that a corrupt checkpoint, which looks like the work of another broker, does not let a corrupt queue stop the start.
+func TestCorruptCheckpointAndQueue(t *testing.T) {
+	queueFile := "/s/consumequeue/Topic1/0/" + format.FileName(0)
+	for name, corrupt := range map[string]func(*testing.T, *vfstest.Faulty){
+		"short": func(t *testing.T, fs *vfstest.Faulty) { enginetest.Truncate(t, fs, queueFile, 12) },
+		"unreadable, beside a short index": func(t *testing.T, fs *vfstest.Faulty) {
+			indexes, err := fs.ReadDir("/s/index")
+			require.NoError(t, err)
+			enginetest.Truncate(t, fs, "/s/index/"+indexes[0].Name(), 11)
+			fs.Add(vfstest.Rule{Op: vfs.OpRead, Match: queueFile, Nth: 1, Err: syscall.EIO})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			fs := vfstest.NewFaulty(vfstest.NewHeap())
+			o := small(fs, "/s")
+			s := open(t, o)
+			all := fill(t, s, 1, 50)
+			require.NoError(t, s.Close())
+			enginetest.Overwrite(t, fs, "/s/checkpoint", 11, []byte{0xFF})
+			corrupt(t, fs)
+
+			s = open(t, o)
+			defer s.Close()
+			require.True(t, s.Recovery().Adopted)
+			check(t, s, all)
+		})
+	}
+}

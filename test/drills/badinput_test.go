@@ -117,7 +117,7 @@ func TestRobustBadPeers(t *testing.T) {
 }
 
 // Proves that of two masters of one name only the second one is told; the first one goes on, and the
-// second registers when it is gone.
+// second registers only when the first is gone and an operator has given up its name.
 func TestRobustTwoMasters(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, []string{"conf/2m-noslave/broker-a.properties"})
@@ -129,6 +129,13 @@ func TestRobustTwoMasters(t *testing.T) {
 	cl := c.connect(t)
 	require.Equal(t, []string{first.addr()}, listed(t, cl))
 	first.terminate(t)
+	labtest.Eventually(t, time.Minute, "the second one keeps the name for the first", func() bool {
+		_, text := second.page(t, "/readyz")
+		return strings.Contains(text, "is kept for "+first.addr())
+	})
+	require.Empty(t, listed(t, cl))
+	out, _ := mqadmin(t, "health", "-n", c.nameServers(), "--forget", first.addr()) // it exits with 1 until the second has registered
+	t.Log(out)
 	labtest.Eventually(t, time.Minute, "the second one is registered", func() bool {
 		l := listed(t, cl)
 		return len(l) == 1 && l[0] == second.addr()

@@ -229,7 +229,7 @@ func (b *books) again(e *entry, came time.Time) bool {
 }
 
 // watchFailover adds a shock when the clients of a pair lose their master after an event has harmed its links. Slow disks delay
-// that beyond what the event can expect.
+// that beyond what the event can expect. A raft group can lose further leaders for as long as a member has narrow links.
 func (b *books) watchFailover(leader *machine) {
 	var epoch int64
 	if leader != nil {
@@ -237,7 +237,8 @@ func (b *books) watchFailover(leader *machine) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.w.set.topology == failover && b.harmed && b.serving != 0 && epoch != b.serving {
+	harmed := b.w.set.topology == failover && b.harmed || b.w.set.topology == raft && b.w.narrow != nil
+	if harmed && b.serving != 0 && epoch != b.serving {
 		b.shocks = append(b.shocks, shock{time.Now(), progressPeriod})
 	}
 	b.serving = epoch

@@ -81,7 +81,7 @@ bench-quick: build ## measure flush × replication in under 90 s, and write repo
 # What make test runs on other systems. The remaining tests use /proc, namespaces or GNU tools, or for Windows the paths,
 # errors and mappings of Unix.
 PACKAGES_windows = ./internal/wire/acl ./internal/wire/filter ./message ./internal/disk/format ./engine/internal/logmap ./engine/storetool ./remoting/protocol \
-	./broker/internal/lite ./broker/internal/pop ./broker/internal/tablelog ./broker/internal/timer ./broker/internal/transaction ./internal/front/scratch ./rmqtest
+	./broker/internal/addon/receive/lite ./broker/internal/addon/receive/pop ./broker/internal/core/tablelog ./broker/internal/addon/delay/timer ./broker/internal/addon/txn/transaction ./internal/front/scratch ./rmqtest
 PACKAGES_darwin  = $(PACKAGES_windows) ./engine ./engine/internal/... ./internal/wire/remoting ./broker ./client ./namesrv
 SYSTEM_PACKAGES := $(PACKAGES_$(shell $(GO) env GOHOSTOS 2>/dev/null))
 

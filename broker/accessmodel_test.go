@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/names"
+	"rmq/broker/internal/core/names"
 	"rmq/internal/disk/objectstore/s3test"
 	"rmq/internal/lab/labtest"
 	"rmq/message"

@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/brokertest"
-	"rmq/broker/internal/rpc"
-	"rmq/broker/internal/tablelog"
+	"rmq/broker/internal/core/rpc"
+	"rmq/broker/internal/core/tablelog"
 	"rmq/engine"
 	"rmq/remoting/protocol"
 	"rmq/replication"

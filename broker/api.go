@@ -1,11 +1,11 @@
 package broker
 
 import (
-	"rmq/broker/internal/conf"
-	"rmq/broker/internal/convert"
-	"rmq/broker/internal/node"
-	"rmq/broker/internal/reconfig"
-	"rmq/broker/internal/rpc"
+	"rmq/broker/internal/core/conf"
+	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/reconfig"
+	"rmq/broker/internal/core/rpc"
+	"rmq/broker/internal/ops/convert"
 	"rmq/internal/base/config"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/rpc"
+	"rmq/broker/internal/core/rpc"
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/wire/remoting"

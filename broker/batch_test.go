@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/metadata"
+	"rmq/broker/internal/core/metadata"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/tiering"
+	"rmq/broker/internal/addon/tiering"
 	"rmq/internal/disk/objectstore"
 	"rmq/internal/disk/objectstore/s3test"
 )

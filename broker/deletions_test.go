@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/names"
-	"rmq/broker/internal/node"
+	"rmq/broker/internal/core/names"
+	"rmq/broker/internal/core/node"
 	"rmq/message"
 	"rmq/remoting/protocol"
 	"rmq/replication"

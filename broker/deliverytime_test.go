@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/tablelog"
+	"rmq/broker/internal/core/tablelog"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

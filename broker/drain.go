@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"rmq/broker/internal/node"
+	"rmq/broker/internal/core/node"
 	"rmq/internal/base/run"
 	"rmq/replication"
 )

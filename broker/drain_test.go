@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/brokertest"
-	"rmq/broker/internal/node"
+	"rmq/broker/internal/core/node"
 	"rmq/remoting/protocol"
 )
 

@@ -7,8 +7,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
-	"rmq/broker/internal/metrics"
-	"rmq/broker/internal/rpc"
+	"rmq/broker/internal/core/metrics"
+	"rmq/broker/internal/core/rpc"
 	"rmq/internal/base/memory"
 	"rmq/internal/base/version"
 )

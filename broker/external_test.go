@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/auth"
-	"rmq/broker/internal/slave"
+	"rmq/broker/internal/core/slave"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/wire/acl"
 	"rmq/message"

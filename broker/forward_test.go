@@ -10,9 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/brokertest"
-	"rmq/broker/internal/produce"
-	"rmq/broker/internal/reject"
-	"rmq/broker/internal/rpc"
+	"rmq/broker/internal/core/produce"
+	"rmq/broker/internal/core/reject"
+	"rmq/broker/internal/core/rpc"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"

@@ -10,8 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/pop"
-	"rmq/broker/internal/pull"
+	"rmq/broker/internal/addon/receive/pop"
+	"rmq/broker/internal/core/pull"
 	"rmq/internal/base/vfs"
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/message"

@@ -5,10 +5,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/delay"
-	"rmq/broker/internal/names"
-	"rmq/broker/internal/receive"
-	"rmq/broker/internal/timer"
+	"rmq/broker/internal/addon/delay"
+	"rmq/broker/internal/addon/delay/timer"
+	"rmq/broker/internal/addon/receive"
+	"rmq/broker/internal/core/names"
 	"rmq/internal/lab/labtest"
 )
 

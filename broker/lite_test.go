@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/clients"
+	"rmq/broker/internal/core/clients"
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/message"
 	"rmq/remoting/protocol"

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/brokertest"
-	"rmq/broker/internal/clients"
+	"rmq/broker/internal/core/clients"
 	"rmq/remoting/protocol"
 )
 

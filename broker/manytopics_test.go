@@ -7,9 +7,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/metadata"
-	"rmq/broker/internal/metrics"
-	"rmq/broker/internal/names"
+	"rmq/broker/internal/core/metadata"
+	"rmq/broker/internal/core/metrics"
+	"rmq/broker/internal/core/names"
 	"rmq/remoting/protocol"
 )
 

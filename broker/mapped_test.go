@@ -14,7 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/tables"
+	"rmq/broker/internal/core/tables"
 	"rmq/engine"
 	"rmq/internal/replica/ha"
 	"rmq/remoting/protocol"

@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/delay"
-	"rmq/broker/internal/produce"
+	"rmq/broker/internal/addon/delay"
+	"rmq/broker/internal/core/produce"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/clients"
+	"rmq/broker/internal/core/clients"
 	"rmq/internal/lab/labtest"
 	"rmq/remoting/protocol"
 )

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/brokertest"
-	"rmq/broker/internal/clients"
-	"rmq/broker/internal/rpc"
+	"rmq/broker/internal/core/clients"
+	"rmq/broker/internal/core/rpc"
 	"rmq/remoting/protocol"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/addon/receive/pop"
 	"rmq/broker/internal/brokertest"
-	"rmq/broker/internal/pop"
 	"rmq/remoting/protocol"
 )
 

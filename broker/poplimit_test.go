@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/node"
+	"rmq/broker/internal/core/node"
 	"rmq/remoting/protocol"
 )
 

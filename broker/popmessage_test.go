@@ -10,8 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/pop"
-	"rmq/broker/internal/receive"
+	"rmq/broker/internal/addon/receive"
+	"rmq/broker/internal/addon/receive/pop"
 	"rmq/remoting/protocol"
 )
 

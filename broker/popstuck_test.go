@@ -9,11 +9,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/node"
-	"rmq/broker/internal/receive"
-	"rmq/broker/internal/reject"
-	"rmq/broker/internal/rpc"
-	"rmq/broker/internal/tables"
+	"rmq/broker/internal/addon/receive"
+	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/reject"
+	"rmq/broker/internal/core/rpc"
+	"rmq/broker/internal/core/tables"
 	"rmq/internal/base/steady/steadytest"
 	"rmq/internal/wire/remoting"
 	"rmq/message"

@@ -5,7 +5,7 @@ import (
 	"net"
 	"strconv"
 
-	"rmq/broker/internal/rpc"
+	"rmq/broker/internal/core/rpc"
 	"rmq/internal/base/run"
 	"rmq/internal/wire/remoting"
 )

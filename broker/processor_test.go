@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/rpc"
+	"rmq/broker/internal/core/rpc"
 	"rmq/remoting/protocol"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/names"
+	"rmq/broker/internal/core/names"
 	"rmq/remoting/protocol"
 )
 

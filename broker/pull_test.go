@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/brokertest"
-	"rmq/broker/internal/clients"
-	"rmq/broker/internal/pull"
+	"rmq/broker/internal/core/clients"
+	"rmq/broker/internal/core/pull"
 	"rmq/engine"
 	"rmq/internal/wire/remoting"
 	"rmq/message"

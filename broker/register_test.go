@@ -16,8 +16,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/node"
-	"rmq/broker/internal/register"
+	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/register"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"

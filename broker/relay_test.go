@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/brokertest"
-	"rmq/broker/internal/clients"
-	"rmq/broker/internal/rpc"
+	"rmq/broker/internal/core/clients"
+	"rmq/broker/internal/core/rpc"
 	"rmq/internal/base/config"
 	"rmq/internal/base/vfs"
 	"rmq/internal/base/vfs/vfstest"

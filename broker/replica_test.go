@@ -15,10 +15,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/clients"
-	"rmq/broker/internal/pull"
-	"rmq/broker/internal/reject"
-	"rmq/broker/internal/tablelog"
+	"rmq/broker/internal/core/clients"
+	"rmq/broker/internal/core/pull"
+	"rmq/broker/internal/core/reject"
+	"rmq/broker/internal/core/tablelog"
 	"rmq/engine"
 	"rmq/internal/base/run"
 	"rmq/internal/base/watermark"

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/pull"
+	"rmq/broker/internal/core/pull"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/names"
+	"rmq/broker/internal/core/names"
 	"rmq/internal/wire/retire"
 	"rmq/message"
 	"rmq/remoting/protocol"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/produce"
+	"rmq/broker/internal/core/produce"
 	"rmq/internal/base/clockstep"
 	"rmq/message"
 	"rmq/remoting/protocol"

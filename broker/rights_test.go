@@ -8,9 +8,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/names"
-	"rmq/broker/internal/node"
-	"rmq/broker/internal/transaction"
+	"rmq/broker/internal/addon/txn/transaction"
+	"rmq/broker/internal/core/names"
+	"rmq/broker/internal/core/node"
 	"rmq/internal/wire/withheld"
 	"rmq/message"
 	"rmq/remoting/protocol"

@@ -11,8 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/names"
-	"rmq/broker/internal/reject"
+	"rmq/broker/internal/core/names"
+	"rmq/broker/internal/core/reject"
 	"rmq/internal/base/vfs"
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/server/health"

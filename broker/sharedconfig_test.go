@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/reconfig"
+	"rmq/broker/internal/core/reconfig"
 	"rmq/internal/base/config"
 	"rmq/remoting/protocol"
 	"rmq/replication"

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/broker/internal/feature"
-	"rmq/broker/internal/reject"
+	"rmq/broker/internal/core/feature"
+	"rmq/broker/internal/core/reject"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"

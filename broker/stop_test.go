@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/reject"
+	"rmq/broker/internal/core/reject"
 	"rmq/remoting/protocol"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/auth"
-	"rmq/broker/internal/rpc"
+	"rmq/broker/internal/core/rpc"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"

@@ -9,10 +9,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/addon/receive/pop"
 	"rmq/broker/internal/brokertest"
-	"rmq/broker/internal/clients"
-	"rmq/broker/internal/pop"
-	"rmq/broker/internal/rpc"
+	"rmq/broker/internal/core/clients"
+	"rmq/broker/internal/core/rpc"
 	"rmq/internal/lab/labtest"
 	"rmq/message"
 	"rmq/remoting/protocol"

@@ -16,11 +16,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/clients"
-	"rmq/broker/internal/delay"
-	"rmq/broker/internal/metadata"
-	"rmq/broker/internal/tablelog"
-	"rmq/broker/internal/tables"
+	"rmq/broker/internal/addon/delay"
+	"rmq/broker/internal/core/clients"
+	"rmq/broker/internal/core/metadata"
+	"rmq/broker/internal/core/tablelog"
+	"rmq/broker/internal/core/tables"
 	"rmq/internal/base/vfs"
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/labtest"

@@ -3,10 +3,10 @@ package broker
 import (
 	"context"
 
-	"rmq/broker/internal/convert"
-	"rmq/broker/internal/metadata"
-	"rmq/broker/internal/restore"
-	"rmq/broker/internal/rpc"
+	"rmq/broker/internal/core/metadata"
+	"rmq/broker/internal/core/rpc"
+	"rmq/broker/internal/ops/convert"
+	"rmq/broker/internal/ops/restore"
 	"rmq/engine/storetool"
 	"rmq/internal/base/vfs"
 	"rmq/internal/wire/acl"

@@ -10,9 +10,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/names"
-	"rmq/broker/internal/produce"
-	"rmq/broker/internal/transaction"
+	"rmq/broker/internal/addon/txn/transaction"
+	"rmq/broker/internal/core/names"
+	"rmq/broker/internal/core/produce"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"net/netip"
 
-	"rmq/broker/internal/node"
-	"rmq/broker/internal/rpc"
+	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/rpc"
 	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 )

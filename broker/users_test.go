@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/auth"
-	"rmq/broker/internal/names"
-	"rmq/broker/internal/slave"
+	"rmq/broker/internal/core/names"
+	"rmq/broker/internal/core/slave"
 	"rmq/client"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/wire/acl"

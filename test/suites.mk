@@ -53,7 +53,7 @@ suite-plain: go-version #: engine and broker on Linux, with the files and socket
 
 suite-models: go-version #: longer runs of the models of engine, timers and transactions
 	RMQ_TESTS=full RAPID_CHECKS=$(or $(ROUNDS),2000) $(GO) test -count=1 -timeout 0 -run 'Model|Metamorphic' \
-		./engine ./engine/internal/... ./broker/internal/timer ./broker/internal/transaction $(ARGS)
+		./engine ./engine/internal/... ./broker/internal/addon/delay/timer ./broker/internal/addon/txn/transaction $(ARGS)
 
 suite-crash: go-version #: the engine under SIGKILL, a power cut at every I/O call, and a failure of every call
 	$(call suite-test,100) -run 'PowerCut|EveryCallFails|Kill' ./engine ./engine/internal/... ./internal/lab/crashtest $(ARGS)

@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/conf"
+	"rmq/broker/internal/core/conf"
 	"rmq/internal/base/run"
 	"rmq/remoting/protocol"
 )

@@ -23,7 +23,7 @@ func TestSuite(t *testing.T) {
 
 	for _, args := range [][]string{
 		{"rmq/internal/disk/objectstore"},
-		{"rmq/broker/internal/tier", "-run", "FaultyBucket|Outage|OtherBucket|DeletedTopic"},
+		{"rmq/broker/internal/addon/tiering/tier", "-run", "FaultyBucket|Outage|OtherBucket|DeletedTopic"},
 		{"rmq/broker", "-run", "^TestTier|^TestRestore"},
 	} {
 		cmd := exec.CommandContext(t.Context(), "go", append([]string{"test", "-count=1"}, args...)...)

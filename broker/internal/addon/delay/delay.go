@@ -1,0 +1,158 @@
+package delay
+
+import (
+	"encoding/json"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"rmq/broker/internal/addon/delay/timer"
+	"rmq/broker/internal/core/feature"
+	"rmq/broker/internal/core/metadata"
+	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/reject"
+	"rmq/broker/internal/core/rpc"
+	"rmq/broker/internal/core/stats"
+	"rmq/broker/internal/core/tables"
+	"rmq/engine"
+	"rmq/internal/wire/acl"
+	"rmq/message"
+	"rmq/remoting/protocol"
+)
+
+// Service delivers the messages that wait: for their delay level, or for their time.
+type Service struct {
+	feature.Base
+	*node.Node
+	tables *tables.Log
+	meta   *metadata.Service
+
+	Schedule  *ScheduleService
+	Timer     *timer.Service
+	hasTimer  atomic.Bool      // a follower's log may grow before Load has made the timer
+	epoch     atomic.Int64     // in which delivery began
+	timerLate *stats.Histogram // how late timed messages were delivered
+
+	checkpointDue atomic.Bool // config/timercheck has to be written, even if the progress has not changed
+}
+
+// New makes the feature and registers its tables.
+func New(n *node.Node, log *tables.Log, meta *metadata.Service) *Service {
+	svc := &Service{Node: n, tables: log, meta: meta, timerLate: stats.NewHistogram(stats.RPCBounds)}
+	svc.Schedule = &ScheduleService{
+		meta:          svc.tables,
+		clock:         n.History.Now,
+		storeClock:    n.StoreClock.Now,
+		clockSteps:    n.History.Steps,
+		conf:          n.Conf,
+		log:           n.Log,
+		version:       n.StateVersion,
+		period:        n.SavePeriod,
+		arrived:       make(chan struct{}, 1),
+		undeliverable: n.Undeliverable,
+		home:          meta.HomeOf,
+	}
+
+	levels := svc.progressTable(DelayOffsetName, 3, svc.Schedule.adopt)
+	levels.Eager = true // else the other nodes would get it with the next delivery only
+	svc.tables.Register(levels)
+
+	times := svc.progressTable(TimerName, 4, func(text []byte) error { return svc.Timer.Adopt(text) })
+	times.FromDocument = timerDocument
+	times.Export = func(changed bool) error {
+		if !changed && !svc.checkpointDue.Load() {
+			return nil
+		}
+		return svc.exportTimer()
+	}
+	svc.tables.Register(times)
+	return svc
+}
+
+// progressTable describes a table with the progress of deliveries.
+func (svc *Service) progressTable(name string, queue int32, adopt func(text []byte) error) tables.Spec {
+	return tables.Spec{
+		Name:       name,
+		Queue:      queue,
+		Apply:      func(text []byte, _ bool) error { return adopt(text) },
+		Progress:   true,
+		Busy:       true,
+		LossEffect: tables.LossRepeats,
+		Reset: func() {
+			if err := adopt([]byte("{}")); err != nil {
+				svc.Log.Error("the progress of delayed messages cannot be put back", "table", name, "err", err)
+			}
+		},
+	}
+}
+
+// timerDocument converts Apache's checkpoint, which is binary. The file of the table must be JSON.
+func timerDocument(doc []byte) []byte {
+	if st, err := timer.Newer(doc, nil); err == nil {
+		doc, _ = json.Marshal(&st) // it has only numbers and strings
+	}
+	return doc
+}
+
+// Routes implements [feature.Feature].
+func (svc *Service) Routes(m *rpc.Mux) {
+	admin := m.Family(rpc.FamilyAdmin)
+	admin(protocol.RequestGetAllDelayOffset, acl.Node, rpc.Handle(svc.allDelayOffsets))
+	admin(protocol.RequestGetTimerCheckPoint, acl.Node, rpc.Handle(svc.timerCheckpoint))
+	admin(protocol.RequestGetTimerMetrics, acl.Cluster(acl.Get), rpc.Handle(svc.timerMetrics))
+	admin(protocol.RequestSwitchTimerEngine, acl.Cluster(acl.Update), rpc.Handle(svc.switchTimerEngine))
+}
+
+// Load implements [feature.Feature].
+func (svc *Service) Load() (err error) {
+	s := svc.Schedule
+	s.store = svc.Sound()
+	s.host = svc.StoreHost
+	s.deleted = svc.meta.Deletions.Covers
+	if s.delays, err = message.ParseDelayLevels(svc.Conf().MessageDelayLevel); err != nil {
+		return err
+	}
+	if err := s.load(); err != nil {
+		return err
+	}
+	svc.Timer, err = svc.newTimer()
+	svc.hasTimer.Store(err == nil)
+	return err
+}
+
+// Delays returns the delay of each level.
+func (svc *Service) Delays() []time.Duration {
+	return svc.Schedule.delays
+}
+
+// ClockStepped wakes the deliveries, which sleep by the monotonic clock.
+func (svc *Service) ClockStepped() {
+	svc.Schedule.Arrive()
+	svc.Timer.Arrive()
+}
+
+// Arrive is called for new records in watched queues. It does not block.
+func (svc *Service) Arrive(a *engine.Arrival) {
+	switch string(a.Topic) {
+	case message.TopicSchedule:
+		svc.Schedule.Arrive()
+	case message.TopicTimer:
+		if svc.hasTimer.Load() {
+			svc.Timer.Arrive()
+		}
+	}
+}
+
+// SetMaster implements [feature.Feature].
+func (svc *Service) SetMaster(master bool) {
+	if master {
+		svc.epoch.Store(svc.Role().Epoch)
+	}
+	svc.Schedule.SetMaster(master)
+	svc.Timer.SetMaster(master)
+}
+
+// Save implements [feature.Feature].
+func (svc *Service) Save() error {
+	return errors.Join(reject.UnlessElsewhere(svc.Schedule.Save()), reject.UnlessElsewhere(svc.Timer.Save()))
+}

@@ -1,0 +1,21 @@
+package tiering
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"rmq/broker/internal/addon/tiering/tier"
+	"rmq/broker/internal/core/node"
+)
+
+type lateStore struct{ node.Store }
+
+func (lateStore) Min() int64 { return 900 }
+
+// Proves that the deletion of a topic is remembered while its pages can be revived.
+func TestStartIncludesTrash(t *testing.T) {
+	b := bucket{tier.New(tier.Options{}), lateStore{}}
+	b.Adopt(&tier.Manifest{End: 1000, Trash: []tier.Mention{{}, {Page: &tier.Ref{From: 100}}}})
+	require.EqualValues(t, 100, b.Start())
+}

@@ -1,0 +1,221 @@
+package produce
+
+import (
+	"math/rand/v2"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"rmq/broker/internal/addon/delay"
+	"rmq/broker/internal/addon/receive"
+	"rmq/broker/internal/addon/txn/transaction"
+	"rmq/broker/internal/core/clients"
+	"rmq/broker/internal/core/fair"
+	"rmq/broker/internal/core/feature"
+	"rmq/broker/internal/core/metadata"
+	"rmq/broker/internal/core/metrics"
+	"rmq/broker/internal/core/names"
+	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/register"
+	"rmq/broker/internal/core/rpc"
+	"rmq/engine"
+	"rmq/internal/base/memory"
+	"rmq/internal/base/run"
+	"rmq/internal/wire/acl"
+	"rmq/message"
+	"rmq/remoting/protocol"
+	"rmq/replication"
+)
+
+// Service takes messages from producers: sends, retries, transactions, recalls and replies.
+type Service struct {
+	feature.Base
+	*node.Node
+	mux      *rpc.Mux
+	meta     *metadata.Service
+	register *register.Service
+	clients  *clients.Service
+	delay    *delay.Service
+	receive  *receive.Service
+
+	Conns     rpc.Slot[sendConn]
+	sendPool  sync.Pool
+	replies   *replies
+	gate      fair.Gate
+	Sending   atomic.Int64 // messages that wait for their turn, or for the store to acknowledge them
+	SendBytes atomic.Int64 // their bytes
+
+	// Set by Load, so that a send need not compute them.
+	Transforms   []sendTransform
+	BrokerProps  message.Properties // this broker's cluster, region and trace switch, encoded once
+	region       []byte
+	traceOff     bool
+	uniqKeys     *uniqKeys
+	MaxSendBytes int64 // the limit of SendBytes
+	Transact     *transaction.Service
+	lateSends    run.Seldom // by client: a slow disk makes thousands late at once
+	Forwarder    *forwarder
+}
+
+// sendConn is the state of the sends of one connection.
+type sendConn struct {
+	*rpc.Conn
+	svc *Service
+
+	// Owned by the reader of the connection.
+	send protocol.SendHeader
+	ops  []*sendOp        // gathered, to be submitted when the input runs dry
+	vec  []*engine.Append // the appends of ops
+
+	own       origin
+	forwarded atomic.Pointer[forwardedOrigins] // nil until the connection forwards a send
+
+	parking atomic.Bool  // sends wait in parked, and later ones must not overtake them
+	timed   atomic.Bool  // see timeSends
+	openAt  atomic.Int64 // when the client was last seen not to have hung up, see hungUp
+
+	Mu       sync.Mutex
+	inflight sendList
+	Parked   []*protocol.Command
+}
+
+// New makes the feature.
+func New(
+	n *node.Node,
+	mux *rpc.Mux,
+	meta *metadata.Service,
+	registry *register.Service,
+	members *clients.Service,
+	delays *delay.Service,
+	receiver *receive.Service,
+) *Service {
+	svc := &Service{
+		Node:     n,
+		mux:      mux,
+		meta:     meta,
+		register: registry,
+		clients:  members,
+		delay:    delays,
+		receive:  receiver,
+	}
+	svc.Conns = rpc.NewSlot(svc.mux, func(c *rpc.Conn) *sendConn { return &sendConn{Conn: c, svc: svc} })
+	svc.sendPool = svc.newSendPool()
+	svc.replies = newReplies(svc)
+	return svc
+}
+
+// Routes implements [feature.Feature].
+func (svc *Service) Routes(m *rpc.Mux) {
+	send := func(c *rpc.Conn, req *protocol.Command) { svc.ServeSend(svc.Conns.Of(c), req) }
+	m.RegisterHot(protocol.RequestSendMessage, rpc.FamilySend, acl.Send, send)
+	m.RegisterHot(protocol.RequestSendMessageV2, rpc.FamilySend, acl.Send, send)
+	m.RegisterHot(protocol.RequestSendBatchMessage, rpc.FamilySend, acl.Send, send)
+
+	m.RegisterHot(protocol.RequestTimeSends, rpc.FamilyAdmin, acl.Cluster(acl.Get), svc.timeSends)
+	m.Register(protocol.RequestGetSendEvents, rpc.FamilyAdmin, acl.Cluster(acl.Get), rpc.Handle(svc.sendEvents))
+
+	reply := func(c *rpc.Conn, req *protocol.Command) { svc.replies.serve(svc.Conns.Of(c), req) }
+	m.RegisterHot(protocol.RequestSendReplyMessage, rpc.FamilySend, acl.Send, reply)
+	m.RegisterHot(protocol.RequestSendReplyMessageV2, rpc.FamilySend, acl.Send, reply)
+
+	m.Register(protocol.RequestConsumerSendMsgBack, rpc.FamilySend, acl.Group("group", acl.Sub), svc.sendBack)
+	m.ReadsAtOffset(protocol.RequestConsumerSendMsgBack)
+	recall := m.ByLeader(rpc.Handle(svc.recallMessage))
+	m.Register(protocol.RequestRecallMessage, rpc.FamilySend, acl.Topic("topic", acl.Pub), recall)
+
+	// endNow ends a transaction on the reader if it can. Otherwise endTransaction does it on the executor.
+	m.Register(protocol.RequestEndTransaction, rpc.FamilyTransaction, endRight, svc.endTransaction)
+	m.Shortcut(protocol.RequestEndTransaction, svc.endNow)
+	resume := svc.mayResume(m.Relayed(rpc.Handle(svc.resumeCheck)))
+	m.Register(protocol.RequestResumeCheckHalfMessage, rpc.FamilyAdmin, resumeCheckRight, resume)
+	mayView := acl.TopicIfNamed("topic", acl.Sub|acl.Get)
+	m.Register(protocol.RequestGetTransactionState, rpc.FamilyQuery, mayView, rpc.Handle(svc.transactionState))
+}
+
+// Load implements [feature.Feature].
+func (svc *Service) Load() error {
+	c := svc.Conf()
+	svc.uniqKeys = newUniqKeys(svc.StoreHost.Addr(), rand.Uint32())
+	svc.BrokerProps = message.AppendProperty(svc.BrokerProps, names.PropCluster, c.BrokerClusterName)
+	svc.BrokerProps = message.AppendProperty(svc.BrokerProps, names.PropRegion, c.RegionID)
+	svc.BrokerProps = message.AppendProperty(svc.BrokerProps, names.PropTrace, strconv.FormatBool(c.TraceOn))
+	svc.region = []byte(c.RegionID)
+	svc.traceOff = !c.TraceOn
+	svc.MaxSendBytes = min(svc.Memory.Limit.Of(memory.Storing), int64(c.MaxUnflushed))
+
+	// prepareTransaction refuses a delay, so it must see the message before the other two move it to their own topics.
+	svc.Transforms = []sendTransform{svc.prepareTransaction, svc.toTimer, svc.delayLevels(svc.delay.Delays())}
+	svc.Transact = svc.newTransactions()
+	svc.Forwarder = svc.newForwarder()
+	r := svc.register.Registrar
+	r.Way = svc.Forwarder.Way
+	others := r.Answered
+	r.Answered = func(resp *protocol.Command) {
+		svc.Forwarder.hear(resp)
+		if others != nil {
+			others(resp)
+		}
+	}
+	return nil
+}
+
+// Serve implements [feature.Feature].
+func (svc *Service) Serve(g *run.Group) {
+	g.Go("reach the leader", svc.Forwarder.reachLeader)
+	g.Go("notice freezes", svc.Forwarder.watchFreezes)
+}
+
+// SetMaster implements [feature.Feature].
+func (svc *Service) SetMaster(master bool) { svc.Transact.SetMaster(master) }
+
+// RoleChanged implements [feature.Feature].
+func (svc *Service) RoleChanged(st replication.Status) { svc.Forwarder.follow(st) }
+
+// Drained submits the sends that a connection has gathered. Called on its reader.
+func (svc *Service) Drained(c *rpc.Conn) {
+	cs := svc.Conns.Of(c)
+	cs.send = protocol.SendHeader{} // it would keep the buffer of the request alive
+	cs.SubmitGathered()
+}
+
+// Sweep answers the sends that have waited too long for the store.
+func (svc *Service) Sweep(now time.Time) {
+	if svc.Sending.Load() == 0 {
+		return
+	}
+	svc.gate.Sweep(clock())
+	limit := svc.SendLimits()
+	if svc.Mode().FailsOver() && svc.Standstill() != nil && !svc.Elected() {
+		// Another member is about to lead. End the waits now, so that clients which retry reach it in time.
+		limit = node.SendLimits{}
+	}
+	svc.mux.EachConn(func(c *rpc.Conn) {
+		svc.Conns.Of(c).expire(now, limit)
+	})
+}
+
+// Storing reports whether a send waits for the store, or for the answer of the leader.
+func (svc *Service) Storing() bool { return svc.Sending.Load() > 0 }
+
+// Busy reports whether any send waits for its answer.
+func (svc *Service) Busy() bool { return svc.Storing() || !svc.Forwarder.idle() }
+
+// StopForwarding ends the waits for a leader, so that clients try another node.
+func (svc *Service) StopForwarding() { svc.Forwarder.stop() }
+
+var descForwarded = metrics.Desc("rmq_sends_forwarded_total",
+	"Sends that this follower or slave has forwarded to the leader.")
+
+// Collect implements [feature.Feature].
+func (svc *Service) Collect(m metrics.Scrape) {
+	if svc.LeadMoves() {
+		m.Counter(descForwarded, svc.Forwarder.passed.Load())
+	}
+	svc.collectTransactions(m)
+	svc.collectTimes(m)
+	svc.collectTurns(m)
+}
+
+// Close implements [feature.Feature].
+func (svc *Service) Close() error { return svc.replies.close() }

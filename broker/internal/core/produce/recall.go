@@ -1,0 +1,201 @@
+package produce
+
+import (
+	"bytes"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"rmq/broker/internal/core/names"
+	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/reject"
+	"rmq/broker/internal/core/rpc"
+	"rmq/internal/base/clockstep"
+	"rmq/message"
+	"rmq/remoting/protocol"
+)
+
+// toTimer puts a message with a delivery time into the timer topic, from which the [timer.Service] delivers it. A delay
+// level overrides a delivery time, as in Apache.
+func (svc *Service) toTimer(d *node.Draft) *reject.Error {
+	// A message that is stored again has waited already. The encoder refuses a batch with a delivery time.
+	if !d.Seen.When.Timed || d.Seen.Waited || d.Batch {
+		return nil
+	}
+	if d.Seen.When.Level > 0 {
+		d.Remove(message.PropTimerDelaySec, message.PropTimerDelayMs, message.PropTimerDeliverMs)
+		return nil
+	}
+	c := svc.Conf()
+	if !c.TimerWheel {
+		return reject.New(protocol.ResponseSystemError, "timer message is not supported: timerWheelEnable is false")
+	}
+
+	wait := svc.History.Begin()
+	now := time.UnixMilli(wait.From)
+	due := d.Seen.When.Due(wait.From)
+	switch named := due == d.Seen.When.Due(0); {
+	case d.Wait.After != 0: // a recall has the wait of its message
+	case named:
+		d.Wait = wait.Until(due, d.BornTimestamp)
+	default:
+		d.Wait = wait
+		d.Wait.For = due - wait.From
+	}
+	recalled := d.Properties.Get(message.PropTimerRecall)
+	recall := recalled != nil
+	// Bind a recall to its topic. Otherwise a user who may send to one topic could recall messages of another.
+	if recall && !bytes.HasPrefix(recalled, []byte(d.Topic+"+")) {
+		d.Replace(message.PropTimerRecall, d.Topic+"+"+string(recalled))
+	}
+	if due <= now.UnixMilli() {
+		if recall {
+			return reject.New(protocol.ResponseMessageIllegal,
+				"timer message illegal: the time of the message to recall has come")
+		}
+		return nil
+	}
+	left := time.UnixMilli(due).Sub(now)
+	if left > c.TimerMaxDelay {
+		return reject.New(protocol.ResponseMessageIllegal, fmt.Sprintf(
+			"timer message illegal, the delay time should not be bigger than the max delay %dms: "+
+				"it is %d ms (timerMaxDelaySec)",
+			c.TimerMaxDelay.Milliseconds(), left.Milliseconds()))
+	}
+
+	d.Due = due
+	svc.setWaiting(d,
+		message.PropTimerOut, strconv.FormatInt(message.TimerOut(due), 10),
+		message.PropRealTopic, d.Topic,
+		message.PropRealQueue, strconv.Itoa(int(d.QueueID)),
+	)
+	d.Topic = message.TopicTimer
+	d.QueueID = 0
+	d.V2 = false
+	return nil
+}
+
+// recallHandle identifies a timed message in a request to recall it
+// (org.apache.rocketmq.common.producer.RecallMessageHandle).
+type recallHandle struct {
+	topic  string
+	broker string
+	due    int64  // ms
+	uniq   string // the unique key of the message
+	wait   clockstep.Wait
+}
+
+const recallVersion = "v1"
+
+// append appends the handle as clients get it: "v1 TOPIC BROKER DUE UNIQ WAIT" in URL-safe base64. Apache's has no WAIT.
+func (h *recallHandle) append(dst []byte) []byte {
+	plain := fmt.Appendf(nil, "%s %s %s %d %s", recallVersion, h.topic, h.broker, h.due, h.uniq)
+	if h.wait.After != 0 {
+		plain = fmt.Appendf(plain, " %s", h.wait)
+	}
+	return base64.URLEncoding.AppendEncode(dst, plain)
+}
+
+// parseRecallHandle reverses recallHandle.append. Its errors are meant for the client.
+func parseRecallHandle(text string) (h recallHandle, err error) {
+	plain, err := base64.URLEncoding.DecodeString(text)
+	f := strings.Split(string(plain), " ")
+	if err != nil || len(f) < 5 || f[0] != recallVersion {
+		return h, errors.New("recall handle is invalid: use the one from the response to the send")
+	}
+	h = recallHandle{
+		topic:  f[1],
+		broker: f[2],
+		uniq:   f[4],
+	}
+	if len(f) > 5 {
+		h.wait = clockstep.Parse([]byte(f[5]))
+	}
+	h.due, err = strconv.ParseInt(f[3], 10, 64)
+	if err != nil {
+		return h, errors.New("recall handle is invalid: it has no time")
+	}
+	return h, nil
+}
+
+const recallTag = "_RECALL_TAG_"
+
+// recallMessage answers 370, which cancels a timed message. It answers as soon as the recall is stored.
+func (svc *Service) recallMessage(x *rpc.Exchange, h *protocol.RecallMessageHeader) error {
+	c := svc.Conf()
+	x.Resp.Add(names.PropRegion, c.RegionID)
+	switch {
+	case !c.RecallMessage:
+		return reject.Errorf(protocol.ResponseNoPermission,
+			"recall failed, operation is forbidden: recallMessageEnable is false")
+	case !svc.Leads():
+		return reject.Errorf(protocol.ResponseSlaveNotAvailable,
+			"recall failed, broker service not available: it is not the master")
+	case c.AcceptSendsFrom > 0 && svc.Clock().UnixMilli() < c.AcceptSendsFrom,
+		c.BrokerPermission&protocol.PermWrite == 0 && !c.RecallUnwriteable:
+		return reject.Errorf(protocol.ResponseServiceNotAvailable, "recall failed, broker service not available")
+	case svc.meta.Topics.Get(h.Topic) == nil:
+		return reject.Errorf(protocol.ResponseTopicNotExist, "recall failed, the topic[%s] not exist", h.Topic)
+	}
+
+	handle, err := parseRecallHandle(h.Handle)
+	now := svc.History.Now()
+	steps := svc.History.Steps()
+	if handle.wait.After == 0 {
+		handle.wait = steps.Assume(handle.due)
+	}
+	if due, ok := steps.Due(handle.wait); ok {
+		handle.due = due
+	}
+	left := time.UnixMilli(handle.due).Sub(now)
+	switch {
+	case err != nil:
+		return reject.Errorf(protocol.ResponseIllegalOperation, "%v", err)
+	case handle.topic != h.Topic:
+		return reject.Errorf(protocol.ResponseIllegalOperation, "recall failed, topic not match")
+	case handle.broker != c.BrokerName:
+		return reject.Errorf(protocol.ResponseIllegalOperation, "recall failed, broker service not available")
+	case left <= 0:
+		// The remarks begin with Apache's words, which applications may match.
+		return reject.Errorf(protocol.ResponseIllegalOperation,
+			"recall failed, timestamp invalid: it is too late, the message was due %v ago", -left.Round(time.Millisecond))
+	case left > c.TimerMaxDelay:
+		return reject.Errorf(protocol.ResponseIllegalOperation,
+			"recall failed, timestamp invalid: the message is due in %v, later than timerMaxDelaySec allows",
+			left.Round(time.Second))
+	}
+
+	// As in Apache, a recall is itself a timed message, due together with the one that it recalls. The timer reads both
+	// and drops both.
+	d := node.Draft{Wait: handle.wait, Message: message.Message{
+		Topic:         h.Topic,
+		BornTimestamp: now.UnixMilli(),
+		BornHost:      svc.StoreHost,
+		StoreHost:     svc.StoreHost,
+		Body:          []byte("0"),
+	}}
+	for _, f := range [][2]string{
+		{message.PropTags, recallTag},
+		{message.PropTimerRecall, h.Topic + "+" + handle.uniq},
+		{message.PropUniqKey, handle.uniq},
+		{message.PropTimerDeliverMs, strconv.FormatInt(handle.due, 10)},
+		{names.PropProducerGroup, h.Group},
+	} {
+		d.Properties = message.AppendProperty(d.Properties, f[0], f[1])
+	}
+	d.Seen = node.ScanProps(d.Properties)
+
+	no := svc.toTimer(&d)
+	if no == nil {
+		defer svc.mux.StepAside(rpc.FamilySend).Return()
+		no = svc.StoreInternal(&d)
+	}
+	if no != nil {
+		return reject.Errorf(no.Code, "recall failed: %s", no.Remark)
+	}
+	x.Resp.Add("msgId", handle.uniq)
+	return nil
+}

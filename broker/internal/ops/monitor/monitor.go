@@ -1,0 +1,98 @@
+package monitor
+
+import (
+	"sync"
+
+	"rmq/broker/internal/addon/delay"
+	"rmq/broker/internal/addon/receive"
+	"rmq/broker/internal/core/feature"
+	"rmq/broker/internal/core/metadata"
+	"rmq/broker/internal/core/metrics"
+	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/progress"
+	"rmq/broker/internal/core/reconfig"
+	"rmq/broker/internal/core/register"
+	"rmq/broker/internal/core/rpc"
+	"rmq/broker/internal/core/slave"
+	"rmq/broker/internal/core/stats"
+	"rmq/broker/internal/core/storage"
+	"rmq/internal/base/run"
+	"rmq/internal/server/health"
+	"rmq/internal/wire/acl"
+	"rmq/remoting/protocol"
+)
+
+// Observed are the features that a monitor reports on.
+type Observed struct {
+	Mux      *rpc.Mux
+	Meta     *metadata.Service
+	Register *register.Service
+	Delay    *delay.Service
+	Receive  *receive.Service
+	Slave    *slave.Service
+	Progress *progress.Service
+	Reconfig *reconfig.Service
+	Storage  *storage.Service
+
+	// AllConditions returns those of all features, this one included.
+	AllConditions func() []health.Condition
+}
+
+// Service reports on the whole broker: readiness, runtime information, history, and the metrics of its traffic,
+// its log and its replicas.
+type Service struct {
+	feature.Base
+	*node.Node
+	Observed
+
+	history history
+	list    health.List
+	forced  health.Counter // of the bytes that were deleted early
+	syncs   syncTimes
+
+	mu          sync.Mutex
+	probed      []health.Condition // see Probe
+	closedPorts []health.Condition
+}
+
+// New makes the feature.
+func New(n *node.Node, o Observed) *Service {
+	return &Service{Node: n, Observed: o}
+}
+
+// Routes implements [feature.Feature].
+func (svc *Service) Routes(m *rpc.Mux) {
+	mayGet := acl.Cluster(acl.Get)
+	admin := m.Family(rpc.FamilyAdmin)
+	admin(protocol.RequestViewBrokerStatsData, mayGet, rpc.Handle(svc.viewStats))
+	admin(protocol.RequestGetBrokerRuntimeInfo, RuntimeInfoRight, rpc.Handle(svc.runtimeInfo))
+	admin(protocol.RequestGetHealth, mayGet, rpc.Handle(svc.answerHealth))
+	admin(protocol.RequestForgetBroker, acl.Cluster(acl.Update), rpc.Handle(svc.forgetSlaves))
+	admin(protocol.RequestGetHistory, mayGet, rpc.Handle(svc.answerHistory))
+	admin(protocol.RequestGetBrokerHAStatus, mayGet, rpc.Handle(svc.haStatus))
+	admin(protocol.RequestGetBrokerEpochCache, mayGet, rpc.Handle(svc.epochs))
+}
+
+// Run implements [feature.Feature].
+func (svc *Service) Run(g *run.Group) {
+	node.GoEvery(g, "stats", stats.StatsPeriod, svc.Stats.Sample)
+	node.GoEvery(g, "history", historyStep, svc.SampleHistory)
+	svc.Probe()
+	node.GoEvery(g, "probe", health.Period, svc.Probe)
+}
+
+// Serve implements [feature.Feature].
+func (svc *Service) Serve(g *run.Group) {
+	node.GoEvery(g, "health", health.Period, func() { svc.Health() }) // dates the conditions
+}
+
+// Collect implements [feature.Feature].
+func (svc *Service) Collect(m metrics.Scrape) {
+	svc.collectTables(m)
+	svc.collectMessagesIn(m)
+	svc.collectMessagesOut(m)
+	svc.collectStorage(m)
+	svc.collectHealth(m)
+	svc.collectReplicas(m)
+	svc.collectFailover(m)
+}

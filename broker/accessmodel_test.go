@@ -251,7 +251,7 @@ func (m *accessModel) check(b *Broker, settled bool) {
 				m.settle()
 			}
 			if got := worked(resp); settled || got {
-				require.Equal(m.t, want, got, "%s by %s %v at %s: %d %s", way, who, u, b.node.Conf().NodeName(), resp.Code, resp.Remark)
+				require.Equal(m.t, want, got, "%s by %s %v at %s: %d %s", way, who, u, b.env.Conf().NodeName(), resp.Code, resp.Remark)
 			}
 			n := m.outcomes[way]
 			n[map[bool]int{true: 1}[want]]++
@@ -259,7 +259,7 @@ func (m *accessModel) check(b *Broker, settled bool) {
 		}
 		for _, w := range m.messages {
 			m.tryReads(b, u, &w, try)
-			if string(w.Topic) == w.team && settled && (m.raft || b.node.Leads()) {
+			if string(w.Topic) == w.team && settled && (m.raft || b.lead.Leads()) {
 				tryWrites(u, &w, try)
 			}
 		}
@@ -299,7 +299,7 @@ func (m *accessModel) tryReads(b *Broker, u *plainUser, w *waiting, try attempt)
 		if !member {
 			passes = gives
 		}
-		if !member || b.node.Leads() && place == w.team {
+		if !member || b.lead.Leads() && place == w.team {
 			try("peek", request(protocol.RequestPeekMessage, "consumerGroup", group, "topic", place, "queueId", "-1", "maxMsgNums", "32"), member, passes)
 			try("pop", popRequest(group, place, time.Hour, 0, fmt.Sprint("initMode=", map[bool]int{true: 1}[member])), member, passes)
 		}

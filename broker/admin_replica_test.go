@@ -29,9 +29,9 @@ func TestSlaveOfLargeTable(t *testing.T) {
 	for i := range 3 { // the first is written with the whole table, as so much has changed
 		require.NoError(t, master.Topics.Put(t.Context(), protocol.NewTopicConfig(fmt.Sprint("early", i), 4)))
 	}
-	require.NoError(t, master.node.Store.WaitDispatchedPos(t.Context(), master.node.Store.Max()))
-	low, high, _ := master.node.Store.QueueRange(tablelog.Topic, 0)
-	entries, err := master.node.Store.Entries(tablelog.Topic, 0, low, int(high-low))
+	require.NoError(t, master.store.WaitDispatchedPos(t.Context(), master.store.Max()))
+	low, high, _ := master.store.QueueRange(tablelog.Topic, 0)
+	entries, err := master.store.Entries(tablelog.Topic, 0, low, int(high-low))
 	require.NoError(t, err)
 	require.Less(t, entries[len(entries)-1].Size, int32(1000), "the change is written on its own")
 	slave := startBroker(t, Options{Settings: settings(t, path.Join(dir, "s"), "brokerRole=SLAVE", "brokerId=1", "haMasterAddress=127.0.0.1:"+ha)})
@@ -56,7 +56,7 @@ func TestPairChanges(t *testing.T) {
 	master := startBroker(t, Options{Settings: settings(t, path.Join(dir, "m"), "brokerRole=SYNC_MASTER", "haListenPort="+ha)})
 	slave := startBroker(t, Options{Settings: settings(t, path.Join(dir, "s"), "brokerRole=SLAVE", "brokerId=1", "haMasterAddress=127.0.0.1:"+ha)})
 	require.Eventually(t, func() bool {
-		peers := master.node.Store.Status().Peers
+		peers := master.lead.Peers()
 		return len(peers) == 1 && peers[0].InSync
 	}, eventually, 5*time.Millisecond)
 	m, s := connect(t, master), connect(t, slave)
@@ -65,7 +65,7 @@ func TestPairChanges(t *testing.T) {
 		m.require(m.send("T", 0, strconv.Itoa(i)), protocol.ResponseSuccess)
 	}
 	require.Eventually(t, func() bool {
-		return slave.Topics.Get("T") != nil && slave.node.Store.Dispatched() == master.node.Store.Max()
+		return slave.Topics.Get("T") != nil && slave.store.Dispatched() == master.store.Max()
 	}, eventually, 5*time.Millisecond)
 	slave.Offsets.Commit([]byte("g"), []byte("T"), 0, 2)
 	require.Eventually(t, func() bool {
@@ -79,7 +79,7 @@ func TestPairChanges(t *testing.T) {
 		mine, copied = m.epochs(), s.epochs()
 		require.EqualValues(t, 1, copied.BrokerID)
 		copied.BrokerID = 0
-		settled := reflect.DeepEqual(mine, copied) && mine.MaxOffset == master.node.Store.Max()
+		settled := reflect.DeepEqual(mine, copied) && mine.MaxOffset == master.store.Max()
 		if settled || time.Now().After(deadline) {
 			break
 		}
@@ -157,7 +157,7 @@ func TestGroupChanges(t *testing.T) {
 	leader := func() (at int) {
 		require.Eventually(t, func() bool {
 			for at = range nodes {
-				if nodes[at].node.Leads() {
+				if nodes[at].lead.Leads() {
 					return true
 				}
 			}
@@ -170,10 +170,10 @@ func TestGroupChanges(t *testing.T) {
 	p := connect(t, nodes[old])
 	p.require(p.call(request(protocol.RequestTransferLeader, "peer", "n"+strconv.Itoa(next))), protocol.ResponseSuccess)
 	require.Eventually(t, func() bool {
-		return nodes[next].node.Leads() && nodes[old].node.Store.Status().Role == replication.Follower
+		return nodes[next].lead.Leads() && nodes[old].Replication().Role == replication.Follower
 	}, eventually, 5*time.Millisecond)
 	remark := p.require(p.call(request(protocol.RequestTransferLeader)), protocol.ResponseServiceNotAvailable)
-	require.Contains(t, remark, nodes[next].node.Conf().ClientAddr())
+	require.Contains(t, remark, nodes[next].env.Conf().ClientAddr())
 	require.Contains(t, p.require(p.call(request(protocol.RequestPromoteReplica)), protocol.ResponseSystemError), "transferLeader")
 
 	// What a client commits at a node that led before goes to the leader, and does not outlive what it has committed there since.
@@ -208,7 +208,7 @@ func TestGroupChanges(t *testing.T) {
 	require.Contains(t, p.require(change("action", "add", "peer", "n7", "addr", "nowhere"), protocol.ResponseInvalidParameter), "host:port")
 	p.require(change("action", "promote", "peer", "n9"), protocol.ResponseSystemError)
 	p.require(change("action", "remove", "peer", "n"+strconv.Itoa(old)), protocol.ResponseSuccess)
-	require.Eventually(t, func() bool { return len(nodes[next].node.Store.Status().Peers) == 1 }, eventually, 5*time.Millisecond)
+	require.Eventually(t, func() bool { return len(nodes[next].lead.Peers()) == 1 }, eventually, 5*time.Millisecond)
 	p.require(p.call(topicRequest("T")), protocol.ResponseSuccess)
 	p.require(p.send("T", 0, "goes on"), protocol.ResponseSuccess)
 
@@ -222,7 +222,7 @@ func TestGroupChanges(t *testing.T) {
 	var state protocol.HARuntimeInfo
 	f := connect(t, nodes[3-old-next])
 	require.NoError(t, protocol.DecodeBody(f.call(request(protocol.RequestGetBrokerHAStatus)).Body, &state))
-	require.Equal(t, nodes[next].node.Conf().ClientAddr(), state.HAClientRuntimeInfo.MasterAddr)
+	require.Equal(t, nodes[next].env.Conf().ClientAddr(), state.HAClientRuntimeInfo.MasterAddr)
 	var lead, follows protocol.EpochEntryCache
 	require.Eventually(t, func() bool { // the group saves documents in its log at any time
 		lead, follows = p.epochs(), f.epochs()
@@ -249,7 +249,7 @@ func TestPromoteSwitchesOver(t *testing.T) {
 	r, err := adminAt(t, nameServer).Promote(t.Context(), slave.Config().ClientAddr(), false)
 	require.NoError(t, err)
 	require.Equal(t, master.Config().ClientAddr(), r.Master)
-	require.Equal(t, slave.node.Store.Status().Epoch, r.Epoch)
+	require.Equal(t, slave.Replication().Epoch, r.Epoch)
 	require.Zero(t, r.MayLose)
 	awaitRole(t, slave, true)
 	require.False(t, master.IsMaster())

@@ -196,9 +196,9 @@ func TestTopicAndConsumeStats(t *testing.T) {
 	q := func(id int32) protocol.MessageQueue {
 		return protocol.MessageQueue{Topic: "T", BrokerName: "broker-a", QueueID: id}
 	}
-	first, err := p.b.node.Store.StoreTime("T", 1, 0)
+	first, err := p.b.store.StoreTime("T", 1, 0)
 	require.NoError(t, err)
-	last, err := p.b.node.Store.StoreTime("T", 1, 4)
+	last, err := p.b.store.StoreTime("T", 1, 4)
 	require.NoError(t, err)
 
 	var stats protocol.TopicStatsTable
@@ -212,9 +212,9 @@ func TestTopicAndConsumeStats(t *testing.T) {
 	p.pull("G", "T", 1, 2, "*", 0)
 	var cs protocol.ConsumeStats
 	p.ask(request(protocol.RequestGetConsumeStats, "consumerGroup", "G", "topic", ""), &cs)
-	second, err := p.b.node.Store.StoreTime("T", 1, 1)
+	second, err := p.b.store.StoreTime("T", 1, 1)
 	require.NoError(t, err)
-	require.Equal(t, map[protocol.MessageQueue]protocol.OffsetWrapper{q(0): {}, q(1): {BrokerOffset: 5, ConsumerOffset: 2, PullOffset: 5, LastTimestamp: second, OldestTimestamp: p.b.node.StoreTime("T", 1, 2, -1)}}, cs.OffsetTable)
+	require.Equal(t, map[protocol.MessageQueue]protocol.OffsetWrapper{q(0): {}, q(1): {BrokerOffset: 5, ConsumerOffset: 2, PullOffset: 5, LastTimestamp: second, OldestTimestamp: p.b.store.StoreTimeOr("T", 1, 2, -1)}}, cs.OffsetTable)
 	p.beat("c", "G", "Other") // online, and not interested in T any more
 	p.ask(request(protocol.RequestGetConsumeStats, "consumerGroup", "G", "topic", "T"), &cs)
 	require.Empty(t, cs.OffsetTable)
@@ -225,7 +225,7 @@ func TestTopicAndConsumeStats(t *testing.T) {
 	p.ask(request(protocol.RequestGetBrokerConsumeStats, "isOrder", "false"), &list)
 	require.EqualValues(t, 3, list.TotalDiff)
 	require.EqualValues(t, 3, list.TotalInflightDiff)
-	require.Equal(t, p.b.node.Advertised(), list.BrokerAddr)
+	require.Equal(t, p.b.env.Advertised(), list.BrokerAddr)
 	require.Len(t, list.ConsumeStatsList, p.b.Groups.Len())
 	p.ask(request(protocol.RequestGetBrokerConsumeStats, "isOrder", "true"), &list)
 	require.Zero(t, list.TotalDiff)
@@ -244,7 +244,7 @@ func TestTopicAndConsumeStats(t *testing.T) {
 	require.Equal(t, []string{"G"}, groups.GroupList)
 	var topics protocol.TopicList
 	p.ask(request(protocol.RequestQueryTopicsByConsumer, "group", "G"), &topics)
-	require.Equal(t, protocol.TopicList{TopicList: []string{"T"}, BrokerAddr: p.b.node.Advertised()}, topics)
+	require.Equal(t, protocol.TopicList{TopicList: []string{"T"}, BrokerAddr: p.b.env.Advertised()}, topics)
 
 	cq := func(index, count string) *protocol.Command {
 		return request(protocol.RequestQueryConsumeQueue, "topic", "T", "queueId", "1", "index", index, "count", count, "consumerGroup", "G")
@@ -383,7 +383,7 @@ func TestCleaning(t *testing.T) {
 	_, err := p.b.Topics.Delete(t.Context(), "Gone") // its queues are left
 	require.NoError(t, err)
 	p.ask(request(protocol.RequestCleanUnusedTopic), nil)
-	low, high, _ := p.b.node.Store.QueueRange("Gone", 0)
+	low, high, _ := p.b.store.QueueRange("Gone", 0)
 	require.Equal(t, high, low)
 	p.ask(request(protocol.RequestCleanExpiredConsumeQueue), nil)
 	p.ask(request(protocol.RequestDeleteExpiredCommitLog), nil)

@@ -90,7 +90,7 @@ func TestAdmissionWithoutSecret(t *testing.T) {
 		s.addReader()
 		var files []string
 		for _, b := range s.nodes {
-			files = append(files, path.Join(b.node.Conf().MetaDir(), "users.json"))
+			files = append(files, path.Join(b.env.Conf().MetaDir(), "users.json"))
 		}
 		s.stopAll()
 		for i := 1; i < len(s.nodes); i++ {
@@ -152,7 +152,7 @@ func TestAdmissionByFiles(t *testing.T) {
 		s.addReader()
 		s.restart(0, protected...)
 		for _, b := range s.nodes {
-			until(t, "the switch arrives", func() bool { return b.node.Conf().Authorization })
+			until(t, "the switch arrives", func() bool { return b.env.Conf().Authorization })
 		}
 		for i := range s.nodes {
 			s.restart(i, protected...)
@@ -190,7 +190,7 @@ func TestAdmissionOfLaggingSlave(t *testing.T) {
 
 	s.root().ask(withBody(request(protocol.RequestAuthUpdateUser, "username", "eve"), `{"password":"e"}`), nil)
 	until(t, "the slave serves again", eve.readsT)
-	require.Less(t, s.nodes[1].node.Store.Max(), master.node.Store.Max())
+	require.Less(t, s.nodes[1].store.Max(), master.store.Max())
 }
 
 // reload is SIGHUP after more was added to the file of node i.
@@ -236,7 +236,7 @@ func TestAdmissionAfterRemovalOfSecret(t *testing.T) {
 	}
 	for _, b := range s.nodes {
 		until(t, "the node has noted the change", func() bool {
-			text, err := os.ReadFile(path.Join(b.node.Conf().MetaDir(), "sharedConfig.json"))
+			text, err := os.ReadFile(path.Join(b.env.Conf().MetaDir(), "sharedConfig.json"))
 			return err == nil && !strings.Contains(string(text), `"true"`)
 		})
 		until(t, "the node opens", connect(t, b).readsT)
@@ -249,7 +249,7 @@ func TestRelayOfAnonymousChange(t *testing.T) {
 	s := startReplicaSet(t, "pair")
 	s.addReader()
 	// Only the master's setting changes, as in the moment before the slave follows.
-	master := s.nodes[0].node
+	master := s.nodes[0].env
 	master.Settings.Store(settings(t, s.dirs[0], slices.Concat(s.keys[0], protected)...))
 	connect(t, s.nodes[1]).call(request(protocol.RequestAuthDeleteUser, "username", "eve"))
 	_, kept := s.nodes[0].Users.Table().User("eve")

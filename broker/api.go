@@ -2,7 +2,7 @@ package broker
 
 import (
 	"rmq/broker/internal/core/conf"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/reconfig"
 	"rmq/broker/internal/core/rpc"
 	"rmq/broker/internal/ops/convert"
@@ -31,7 +31,7 @@ type Settings = conf.Settings
 
 // Store is the storage of a broker: the reads of an [engine.Store], and appends that keep the promise of a
 // [replication.Mode].
-type Store = node.Store
+type Store = msgstore.Backend
 
 // DefaultConfig returns the defaults, except for those that depend on the host. They are in the order of the fields.
 func DefaultConfig() Config {

@@ -86,12 +86,12 @@ func TestPublicSlave(t *testing.T) {
 	t.Parallel()
 	copies := func(master, slave *Broker) {
 		connectFrom(t, master, "127.0.0.1").send("T", 0, "x")
-		require.Eventually(t, func() bool { return slave.Topics.Get("T") != nil && slave.node.LeaderAnswers() }, eventually, time.Millisecond)
+		require.Eventually(t, func() bool { return slave.Topics.Get("T") != nil && slave.lead.Follows() }, eventually, time.Millisecond)
 	}
 	master, _ := startFar(t, masterHost, slaveHost, unpublished)
 	slave, log := startFarSlave(t, master, unpublished)
 	require.Eventually(t, func() bool { return len(lines(log, "anonymousClientsFrom="+slaveHost)) > 0 }, eventually, time.Millisecond)
-	require.Zero(t, slave.node.Store.Max())
+	require.Zero(t, slave.store.Max())
 	connectFrom(t, master, "127.0.0.1").ask(withBody(request(protocol.RequestUpdateBrokerConfig), "anonymousClientsFrom="+slaveHost), nil)
 	copies(master, slave)
 
@@ -124,7 +124,7 @@ func TestPublicMembers(t *testing.T) {
 		}
 		return nodes, log
 	}
-	leads := func(b *Broker) bool { return b.node.Leads() }
+	leads := func(b *Broker) bool { return b.lead.Leads() }
 	nodes, _ := startGroup(masterHost)
 	require.Eventually(t, func() bool { return slices.ContainsFunc(nodes, leads) }, eventually, time.Millisecond)
 	nodes, log := startGroup(publicHost)

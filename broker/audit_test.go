@@ -53,7 +53,7 @@ func TestAudit(t *testing.T) {
 	require.Contains(t, shown, "innerClientAuthenticationCredentials=******")
 	require.Regexp(t, `rmq_access_denied_total{.*} 1\n`, scraped(b))
 	require.Empty(t, lines(&log, "s3cret"))
-	require.NotContains(t, shown+string(b.node.Settings.Load().Append(nil, false)), "s3cret")
+	require.NotContains(t, shown+string(b.env.Settings.Load().Append(nil, false)), "s3cret")
 }
 
 // Proves that the log names no user whose signature nobody has checked.

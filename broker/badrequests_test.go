@@ -25,7 +25,7 @@ import (
 func fieldNames(t *testing.T) []string {
 	t.Helper()
 	names := map[string]bool{}
-	for _, dir := range []string{"internal/*", "../remoting/protocol"} {
+	for _, dir := range []string{"internal/*/*", "internal/*/*/*", "../remoting/protocol"} {
 		files, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		require.NoError(t, err)
 		for _, name := range files {

@@ -41,11 +41,11 @@ func TestLargeBatches(t *testing.T) {
 		p.require(resp, protocol.ResponseSuccess)
 		require.Equal(t, c.count, strings.Count(resp.GetString("msgId"), ",")+1)
 		offset += int64(c.count)
-		_, high, _ := p.b.node.Store.QueueRange("T", 0)
+		_, high, _ := p.b.store.QueueRange("T", 0)
 		require.LessOrEqual(t, high, offset)
 	}
 	p.dispatched()
-	_, high, _ := p.b.node.Store.QueueRange("T", 0)
+	_, high, _ := p.b.store.QueueRange("T", 0)
 	require.Equal(t, offset, high)
 	remark := p.refused(batchRequest(t, 45000, 100, nil), protocol.ResponseMessageIllegal)
 	require.Contains(t, remark, "the limit is 4194304 (maxMessageSize)")

@@ -41,7 +41,7 @@ func BenchmarkSend(b *testing.B) {
 						n += b.N % c.conns
 					}
 					clients.Add(1)
-					br.node.Tasks.Go("client-"+strconv.Itoa(i), pump(b, p, n, c.window, i, clients.Done))
+					br.env.Tasks.Go("client-"+strconv.Itoa(i), pump(b, p, n, c.window, i, clients.Done))
 				}
 				clients.Wait()
 			})
@@ -148,7 +148,7 @@ func BenchmarkTransaction(b *testing.B) {
 				})
 			}
 			clients.Wait()
-			for commits && br.produce.Transact.Counts()["T"].Half > 0 {
+			for commits && br.txn.Transact.Counts()["T"].Half > 0 {
 				time.Sleep(time.Millisecond)
 			}
 			b.ReportMetric(float64(cpuTime(b)-began)/float64(b.N), "cpu-ns/op")

@@ -10,15 +10,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/broker/internal/addon/delay"
-	"rmq/broker/internal/addon/delay/clocks"
-	"rmq/broker/internal/addon/receive"
-	"rmq/broker/internal/addon/tiering"
 	"rmq/broker/internal/core/budget"
 	"rmq/broker/internal/core/clients"
+	"rmq/broker/internal/core/env"
 	"rmq/broker/internal/core/feature"
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/metadata"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/produce"
 	"rmq/broker/internal/core/progress"
 	"rmq/broker/internal/core/pull"
@@ -85,6 +83,8 @@ type Options struct {
 	Reconfigured func(c *Config)
 	// Interceptors run before the processors, in this order.
 	Interceptors []Interceptor
+
+	coreOnly bool // no add-ons, for the tests that show that the core needs none
 }
 
 // Broker stores messages and hands them out (org.apache.rocketmq.broker.BrokerController). It assembles the features,
@@ -93,7 +93,9 @@ type Broker struct {
 	*managers // nil until the features have loaded
 
 	o        Options
-	node     *node.Node
+	env      *env.Env
+	lead     *lead.Lead
+	store    *msgstore.Store
 	mux      *rpc.Mux
 	tables   *tables.Log
 	features []feature.Feature
@@ -101,20 +103,17 @@ type Broker struct {
 	meta     *metadata.Service
 	register *register.Service
 	clients  *clients.Service
-	clocks   *clocks.Service
-	delay    *delay.Service
 	pull     *pull.Service
-	receive  *receive.Service
 	slave    *slave.Service
 	produce  *produce.Service
 	progress *progress.Service
 	reconfig *reconfig.Service
-	tiering  *tiering.Service
 	storage  *storage.Service
 	admin    *admin.Service
 	monitor  *monitor.Service
+	addOns
 
-	duties  duties
+	roles   roles
 	serve   *run.Group // the goroutines that shutdown ends first
 	leaving leaving
 	ending  ending
@@ -154,7 +153,7 @@ func New(o Options) (*Broker, error) {
 	o.MemoryLimit = int64(memory.Limit(o.MemoryLimit).Lower(memory.Limit(c.MemoryLimit)))
 
 	b := assemble(o)
-	if err := b.node.Configure(o.Settings); err != nil {
+	if err := b.env.Configure(o.Settings); err != nil {
 		return nil, err
 	}
 	return b, nil
@@ -162,7 +161,7 @@ func New(o Options) (*Broker, error) {
 
 // assemble connects the features. Each gets those that it calls, so it comes after them.
 func assemble(o Options) *Broker {
-	n := node.New(node.Environment{
+	e := env.New(env.Machine{
 		FS:           o.FS,
 		Dial:         o.Dial,
 		Listen:       o.Listen,
@@ -171,53 +170,50 @@ func assemble(o Options) *Broker {
 		DiskPatience: o.DiskPatience,
 		MemoryLimit:  o.MemoryLimit,
 	}, o.Logger, o.Clock)
-	b := &Broker{o: o, node: n, mux: rpc.New(n), tables: tables.New(n, o.Meta)}
+	l := lead.New(e)
+	s := msgstore.New(e, l)
+	b := &Broker{o: o, env: e, lead: l, store: s, mux: rpc.New(e, l, s), tables: tables.New(e, l, s, o.Meta)}
 	changes := reconfig.Options{ConfigFile: o.ConfigFile, KeepChanges: o.KeepChanges, Reconfigured: o.Reconfigured}
 	opening := storage.Options{Open: o.Open, Wrap: o.Wrap, GatesOff: o.GatesOff, Arrive: b.arrive, Yield: b.yieldHolding}
 
-	b.meta = add(b, metadata.New(n, b.tables))
-	b.register = add(b, register.New(n, b.meta))
-	b.clients = add(b, clients.New(n, b.mux, b.tables, b.meta))
-	b.clocks = add(b, clocks.New(n, b.tables))
-	b.delay = add(b, delay.New(n, b.tables, b.meta))
-	b.pull = add(b, pull.New(n, b.mux, b.meta, b.clients))
-	b.receive = add(b, receive.New(n, b.mux, b.tables, b.meta, b.clients, b.delay, b.pull))
-	b.clocks.OnStep = func() {
-		b.delay.ClockStepped()
-		b.receive.Pops.ClockStepped()
-	}
-	b.slave = add(b, slave.New(n, b.tables, b.register, b.clients))
-	b.produce = add(b, produce.New(n, b.mux, b.meta, b.register, b.clients, b.delay, b.receive))
-	add(b, budget.New(n, b.produce.SendBytes.Load))
-	b.progress = add(b, progress.New(n, b.meta, b.clients, b.pull, b.receive))
-	b.reconfig = add(b, reconfig.New(n, b.mux, b.tables, b.meta, b.register, changes))
+	b.meta = add(b, metadata.New(e, l, s, b.tables))
+	b.register = add(b, register.New(e, l, b.meta))
+	b.clients = add(b, clients.New(e, l, s, b.mux, b.tables, b.meta))
+	b.pull = add(b, pull.New(e, l, s, b.mux, b.meta, b.clients))
+	b.slave = add(b, slave.New(e, l, s, b.tables, b.register, b.clients))
+	b.produce = add(b, produce.New(e, l, s, b.mux, b.meta, b.register, b.clients))
+	add(b, budget.New(e, s, b.produce.SendBytes.Load))
+	b.progress = add(b, progress.New(e, l, s, b.tables, b.meta, b.clients, b.pull))
+	b.reconfig = add(b, reconfig.New(e, l, s, b.mux, b.tables, b.meta, b.register, changes))
 	b.slave.Unfit = b.reconfig.Unfit
-	b.tiering = add(b, tiering.New(n, b.tables, b.meta, b.clients))
-	opening.Tier = b.tiering
 	opening.Witnesses = b.register.Witnesses()
 	opening.Masters = b.register.Masters
 	opening.Backlogs = func(yield func(engine.Backlog) bool) { b.admin.Backlogs(yield) }
-	b.storage = add(b, storage.New(n, b.tables, b.meta, b.receive, opening))
-	b.admin = add(b, admin.New(n, b.mux, b.meta, b.clients, b.delay, b.pull, b.receive, b.produce, b.progress))
-	b.monitor = add(b, monitor.New(n, monitor.Observed{
+	b.storage = add(b, storage.New(e, l, s, b.tables, b.meta, opening))
+
+	if !o.coreOnly {
+		b.addAddOns()
+	}
+
+	b.admin = add(b, admin.New(e, l, s, b.mux, b.meta, b.clients, b.pull, b.progress))
+	b.monitor = add(b, monitor.New(e, l, s, monitor.Observed{
 		Mux:      b.mux,
 		Meta:     b.meta,
 		Register: b.register,
-		Delay:    b.delay,
-		Receive:  b.receive,
 		Slave:    b.slave,
 		Progress: b.progress,
 		Reconfig: b.reconfig,
 		Storage:  b.storage,
 
 		AllConditions: b.conditions,
+		DescribeAll:   b.describe,
 	}))
 	return b
 }
 
 // conditions returns the faults of all features.
 func (b *Broker) conditions() (all []health.Condition) {
-	if b.node.Draining.Load() {
+	if b.env.Draining.Load() {
 		// A raft leader of 0.6 looks for these words.
 		all = append(all, health.NotServing.New("the broker is stopping, and waits for its clients to move"))
 	}
@@ -225,6 +221,13 @@ func (b *Broker) conditions() (all []health.Condition) {
 		all = append(all, f.Conditions()...)
 	}
 	return all
+}
+
+// describe adds the runtime information of all features.
+func (b *Broker) describe(info map[string]string) {
+	for _, f := range b.features {
+		f.Describe(info)
+	}
 }
 
 // add makes f a feature of b.
@@ -235,7 +238,7 @@ func add[F feature.Feature](b *Broker, f F) F {
 }
 
 // Config returns the current configuration, which the caller must not change.
-func (b *Broker) Config() *Config { return b.node.Conf() }
+func (b *Broker) Config() *Config { return b.env.Conf() }
 
 // Start opens the store, listens on both ports and registers at the name servers. On an error it closes everything
 // again. Start and Shutdown are called once each.
@@ -248,8 +251,8 @@ func (b *Broker) Start(ctx context.Context) error {
 
 // start implements Start. On an error it leaves to shutdown whatever it has opened so far.
 func (b *Broker) start(ctx context.Context) (err error) {
-	booted := b.node.Clock()
-	if err := b.node.Begin(ctx); err != nil {
+	booted := b.env.Clock()
+	if err := b.env.Begin(ctx); err != nil {
 		return err
 	}
 
@@ -271,11 +274,11 @@ func (b *Broker) start(ctx context.Context) (err error) {
 	if err := b.load(ctx); err != nil {
 		return err
 	}
-	b.run(b.node.Tasks)
+	b.run(b.env.Tasks)
 
 	// Take up the role before clients can connect, and listen before name servers send them here.
 	b.applyRoles()
-	c := b.node.Conf()
+	c := b.env.Conf()
 	if err := b.listen(ctx, c); err != nil {
 		return err
 	}
@@ -289,18 +292,18 @@ func (b *Broker) start(ctx context.Context) (err error) {
 		f.Serve(b.serve)
 	}
 
-	b.node.Serving.Store(true)
+	b.env.Serving.Store(true)
 	if len(c.NamesrvAddr) == 0 {
-		b.node.Log.Info("no name server is configured: clients find this broker by its address only")
+		b.env.Log.Info("no name server is configured: clients find this broker by its address only")
 	}
-	b.node.Log.Info("serving clients",
+	b.env.Log.Info("serving clients",
 		"name", c.BrokerName,
 		"cluster", c.BrokerClusterName,
 		"addr", c.Address(c.BrokerIP1, c.ListenPort),
 		"store", c.StoreDir(),
-		"replication", b.node.Role().Mode,
-		"powerCutMayTakeBytes", b.node.Store.Stats().MaxUnflushed,
-		"took", b.node.Clock().Sub(booted))
+		"replication", b.lead.Mode().Name,
+		"powerCutMayTakeBytes", b.store.Stats().MaxUnflushed,
+		"took", b.env.Clock().Sub(booted))
 	return nil
 }
 
@@ -308,8 +311,10 @@ func (b *Broker) start(ctx context.Context) (err error) {
 func (b *Broker) load(ctx context.Context) error {
 	b.reconfig.Restore()
 	b.tables.Open(ctx)
-	if err := b.tiering.LoadManifest(ctx); err != nil {
-		return err
+	if b.tiering != nil {
+		if err := b.tiering.LoadManifest(ctx); err != nil {
+			return err
+		}
 	}
 	for _, f := range b.features {
 		if err := f.Load(); err != nil {
@@ -324,12 +329,12 @@ func (b *Broker) load(ctx context.Context) error {
 		Consumers: b.clients.Consumers,
 		Producers: b.clients.Producers,
 		Locks:     b.clients.Locks,
-		Stats:     b.node.Stats,
+		Stats:     b.env.Stats,
 		Users:     b.meta.Users,
 	}
-	close(b.node.Loaded)
+	close(b.env.Loaded)
 
-	b.mux.SizeExecutors(b.node.Conf())
+	b.mux.SizeExecutors(b.env.Conf())
 	for _, i := range b.o.Interceptors {
 		b.mux.Intercept(i)
 	}
@@ -348,11 +353,11 @@ func (b *Broker) run(g *run.Group) {
 // runSaves saves the tables once a period. That may change at run time, so it is checked at least once a second.
 func (b *Broker) runSaves(ctx context.Context) error {
 	period := func() time.Duration {
-		return b.node.SavePeriod(b.node.Conf().FlushConsumerOffsets)
+		return b.lead.SavePeriod(b.env.Conf().FlushConsumerOffsets)
 	}
 	last := time.Now()
 	tick := min(period(), time.Second)
-	node.Every(ctx, tick, func() {
+	env.Every(ctx, tick, func() {
 		if time.Since(last) >= period()-tick/2 {
 			last = time.Now()
 			_ = b.saveTables() // a failed save is logged and retried
@@ -371,7 +376,7 @@ func (b *Broker) saveTables() error {
 func (b *Broker) flush(stopping bool) error {
 	err := errors.Join(b.clients.SaveOnline(), b.tables.Flush(stopping))
 	if err != nil {
-		b.node.Log.Log(context.Background(), reject.SavingLevel(err), "not everything is saved; it will be tried again", "err", err)
+		b.env.Log.Log(context.Background(), reject.SavingLevel(err), "not everything is saved; it will be tried again", "err", err)
 	}
 	return err
 }
@@ -386,18 +391,22 @@ func (b *Broker) saveProgress() (err error) {
 
 // arrive is called for new records in watched queues, on the dispatcher of the store.
 func (b *Broker) arrive(a *engine.Arrival) {
-	if string(a.Topic) == tablelog.Topic && !b.node.Leads() {
-		b.node.WakeRoles()
+	if string(a.Topic) == tablelog.Topic && !b.lead.Leads() {
+		b.lead.Wake()
 	}
-	b.delay.Arrive(a)
-	pulls := b.pull.Holds.Arrive(a)
-	pops := b.receive.Arrive(a)
-	a.Enough = !pulls && !pops
+	waiting := b.pull.Holds.Arrive(a)
+	if b.delay != nil {
+		b.delay.Arrive(a)
+	}
+	if b.receive != nil && b.receive.Arrive(a) {
+		waiting = true
+	}
+	a.Enough = !waiting
 }
 
 // Replication returns the role of this node and how far its log has come. The broker must have started.
 func (b *Broker) Replication() replication.Status {
-	return b.node.Store.Status()
+	return b.lead.Status()
 }
 
 // runSweep ends the waits that have timed out, and reports a fatal failure of the store.
@@ -414,15 +423,15 @@ func (b *Broker) runSweep(ctx context.Context) error {
 			}
 			b.mux.Sweep(now)
 			b.noteRouted(now)
-		case <-b.node.Failed:
-			b.dying(ctx, *b.node.Poison.Load())
+		case <-b.store.Failed:
+			b.dying(ctx, *b.store.Poison.Load())
 		}
 	}
 }
 
 // dying sends the answers to the requests that the store has failed, then reports the end of the broker.
 func (b *Broker) dying(ctx context.Context, err error) {
-	b.node.Log.Error("the store failed and this broker ends: start it again, it recovers what is on the disk", "err", err)
+	b.env.Log.Error("the store failed and this broker ends: start it again, it recovers what is on the disk", "err", err)
 
 	const patience = time.Second
 	deadline := time.Now().Add(patience)

@@ -94,6 +94,7 @@ func startBroker(tb testing.TB, o Options) *Broker {
 	if o.Logger == nil && testing.Verbose() {
 		o.Logger = slog.New(slog.NewTextHandler(tb.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
 	}
+	o.coreOnly = strings.HasPrefix(tb.Name(), "TestCoreAlone/")
 	b, err := New(o)
 	require.NoError(tb, err)
 	require.NoError(tb, b.Start(tb.Context()))
@@ -124,7 +125,7 @@ type peer struct {
 // connect dials the main port.
 func connect(tb testing.TB, b *Broker) *peer {
 	tb.Helper()
-	return dial(tb, b, b.node.Conf().ListenPort, nil)
+	return dial(tb, b, b.env.Conf().ListenPort, nil)
 }
 
 func dial(tb testing.TB, b *Broker, port int, h remoting.Handler) *peer {
@@ -243,7 +244,7 @@ func (p *peer) pull(group, topic string, queue int, offset int64, tags string, s
 // dispatched waits until everything sent can be read by queue offset.
 func (p *peer) dispatched() {
 	p.tb.Helper()
-	require.NoError(p.tb, p.b.node.Store.WaitDispatchedPos(p.tb.Context(), p.b.node.Store.Max()))
+	require.NoError(p.tb, p.b.store.WaitDispatchedPos(p.tb.Context(), p.b.store.Max()))
 }
 
 // bodies are those of the records.
@@ -328,13 +329,13 @@ func TestNoBody(t *testing.T) {
 
 	host := netip.MustParseAddrPort("[::1]:7")
 	for _, m := range []message.Message{
-		{BornHost: host, StoreHost: b.node.StoreHost, Properties: message.AppendProperty(message.Properties(nil), "TAGS", "A")},
-		{BornHost: b.node.StoreHost, StoreHost: host, SysFlag: message.FlagCompressed | message.FlagLZ4},
+		{BornHost: host, StoreHost: b.env.StoreHost, Properties: message.AppendProperty(message.Properties(nil), "TAGS", "A")},
+		{BornHost: b.env.StoreHost, StoreHost: host, SysFlag: message.FlagCompressed | message.FlagLZ4},
 	} {
 		m.Topic = "T"
 		rec, err := message.AppendRecord(nil, &m)
 		require.NoError(t, err)
-		_, err = b.node.Store.Append(t.Context(), rec)
+		_, err = b.store.Append(t.Context(), rec)
 		require.NoError(t, err)
 	}
 	p.send("T", 0, "after")

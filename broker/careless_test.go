@@ -23,7 +23,7 @@ func TestCarelessClients(t *testing.T) {
 	set := func(text string) { p.ask(withBody(request(protocol.RequestUpdateBrokerConfig), text), nil) }
 
 	set("maxConnectionsPerAddress=1")
-	second, err := net.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", b.node.Conf().ListenPort))
+	second, err := net.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", b.env.Conf().ListenPort))
 	if err == nil { // the broker may hang up before Dial returns
 		require.NoError(t, second.SetReadDeadline(time.Now().Add(eventually)))
 		_, err = second.Read(make([]byte, 1))

@@ -176,7 +176,7 @@ func TestLeaderWithOtherClock(t *testing.T) {
 		}
 		elect := func(id string, s *stepping) {
 			h.elect(id, "")
-			require.Eventually(t, s.b.node.Writes, eventually, time.Millisecond)
+			require.Eventually(t, s.b.lead.Writes, eventually, time.Millisecond)
 		}
 		first, second := start("1"), start("2")
 		second.clock.Step(ahead)
@@ -227,7 +227,7 @@ func TestWaitWithFullProperties(t *testing.T) {
 	for key, waitsIn := range map[string]string{"DELAY": message.TopicSchedule, "TIMER_DELAY_SEC": message.TopicTimer} {
 		p.send(key, 0, "small", key, "1", "pad", "x")
 		p.dispatched()
-		rec, err := p.b.receive.RecordAt(waitsIn, 0, 0)
+		rec, err := p.b.store.RecordAt(waitsIn, 0, 0)
 		require.NoError(t, err)
 		var small message.Record
 		require.NoError(t, message.ParseRecord(rec, &small))

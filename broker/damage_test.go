@@ -73,7 +73,7 @@ func TestDamagedMessagesArePassedOver(t *testing.T) {
 		p.await("U", 0, offset)
 	}
 	require.Equal(t, []string{"delayed one", "delayed three", "delayed four"}, p.consume("U", 0, 0))
-	require.EqualValues(t, 5, b.node.Damage.Passed.Load())
+	require.EqualValues(t, 5, b.store.Damage.Passed.Load())
 }
 
 // Proves that the gaps which lost messages leave in a rebuilt queue make no delayed or timed message come twice.
@@ -116,8 +116,8 @@ func TestDamagedMessageComesFromSlave(t *testing.T) {
 	s := settings(t, dir, "brokerRole=SYNC_MASTER")
 	b := startBroker(t, Options{Settings: s})
 	slave := startBroker(t, Options{Settings: settings(t, t.TempDir(), "brokerRole=SLAVE", "brokerId=1",
-		"haMasterAddress="+b.node.Conf().Address("127.0.0.1", b.node.Conf().HAListenPort))})
-	connected := func() bool { return len(b.node.Store.Status().Peers) == 1 && b.node.Store.Status().Peers[0].InSync }
+		"haMasterAddress="+b.env.Conf().Address("127.0.0.1", b.env.Conf().HAListenPort))})
+	connected := func() bool { return len(b.lead.Peers()) == 1 && b.lead.Peers()[0].InSync }
 	require.Eventually(t, connected, eventually, time.Millisecond)
 	p := connect(t, b)
 	for _, body := range []string{"zero", "one", "two"} {
@@ -131,7 +131,7 @@ func TestDamagedMessageComesFromSlave(t *testing.T) {
 	b = startBroker(t, Options{Settings: s})
 	require.Eventually(t, connected, eventually, time.Millisecond)
 	require.Equal(t, []string{"plain zero", "plain one", "plain two"}, connect(t, b).consume("T", 0, 0))
-	require.Zero(t, b.node.Damage.Passed.Load())
+	require.Zero(t, b.store.Damage.Passed.Load())
 	require.NoError(t, stopBroker(slave))
 	require.Equal(t, []string{"plain one", "plain two"}, connect(t, b).consume("T", 0, 1))
 }

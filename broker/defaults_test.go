@@ -23,7 +23,7 @@ func TestDefaultFlushOutlivesPowerCut(t *testing.T) {
 			p.send("T", 0, "x")
 		}
 		after := startBroker(t, Options{FS: disk.CrashImage(0), Rebooted: true, Settings: settings(t, "/store")})
-		_, end, _ := after.node.Store.QueueRange("T", 0)
+		_, end, _ := after.store.QueueRange("T", 0)
 		return end
 	}
 	require.EqualValues(t, sent, left())

@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/names"
-	"rmq/broker/internal/core/node"
 	"rmq/message"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -39,7 +39,7 @@ func (p *peer) recreateT() message.Record {
 func (p *peer) seesOnlyNew(old *message.Record, group string) {
 	t := p.tb
 	t.Helper()
-	low, high, _ := p.b.node.Store.QueueRange("T", 0)
+	low, high, _ := p.b.store.QueueRange("T", 0)
 	require.Equal(t, [2]int64{3, 4}, [2]int64{low, high})
 	require.EqualValues(t, 3, p.offset(protocol.RequestQueryConsumerOffset, "consumerGroup", group, "topic", "T", "queueId", "0"))
 	require.Equal(t, []string{"new"}, p.pull(group, "T", 0, 3, "*", 0).bodies())
@@ -80,7 +80,7 @@ func TestDeletedTopicOnAllMembers(t *testing.T) {
 	o := Options{Settings: settings(t, t.TempDir()), Open: h.open("3")}
 	down := startBroker(t, o)
 	h.elect("1", "127.0.0.1:1")
-	require.Eventually(t, first.node.Writes, eventually, time.Millisecond)
+	require.Eventually(t, first.lead.Writes, eventually, time.Millisecond)
 	require.NoError(t, stopBroker(down))
 	old := connect(t, first).recreateT()
 
@@ -88,12 +88,12 @@ func TestDeletedTopicOnAllMembers(t *testing.T) {
 	added, _ := startFifth(t, h, "4")
 	for i, b := range []*Broker{running, returned, added} {
 		require.Eventually(t, func() bool {
-			low, _, _ := b.node.Store.QueueRange("T", 0)
+			low, _, _ := b.store.QueueRange("T", 0)
 			return low == 3
 		}, eventually, time.Millisecond, "it applies the deletion while it follows")
 		id := strconv.Itoa(i + 2)
 		h.elect(id, "127.0.0.1:1")
-		require.Eventually(t, b.node.Writes, eventually, time.Millisecond)
+		require.Eventually(t, b.lead.Writes, eventually, time.Millisecond)
 		connect(t, b).seesOnlyNew(&old, "g"+id)
 	}
 }
@@ -105,7 +105,7 @@ func TestFailedDeletionKeepsMessages(t *testing.T) {
 	b, _ := startFifth(t, h, "1")
 	startFifth(t, h, "2")
 	h.elect("1", "127.0.0.1:1")
-	require.Eventually(t, b.node.Writes, eventually, time.Millisecond)
+	require.Eventually(t, b.lead.Writes, eventually, time.Millisecond)
 	p := connect(t, b)
 	p.send("T", 0, "kept")
 	kept := p.await("T", 0, 0)
@@ -117,7 +117,7 @@ func TestFailedDeletionKeepsMessages(t *testing.T) {
 	require.Eventually(t, func() bool { return b.Topics.Get("T") != nil && !b.meta.Deletions.Covers(&kept) }, eventually, time.Millisecond)
 	h.failSaves(nil)
 	require.NoError(t, b.saveTables())
-	low, high, _ := b.node.Store.QueueRange("T", 0)
+	low, high, _ := b.store.QueueRange("T", 0)
 	require.Equal(t, [2]int64{0, 1}, [2]int64{low, high})
 }
 
@@ -145,7 +145,7 @@ func TestDeletionTakesWaitingMessages(t *testing.T) {
 	p.ask(sendBackRequest(&old, "G", 1), nil)
 	require.ErrorContains(t, p.call(ended(t, oldHalf, message.FlagCommit)).Err(), "its topic was deleted")
 	p.require(p.call(ended(t, newHalf, message.FlagCommit)), protocol.ResponseSuccess)
-	require.Eventually(t, func() bool { return b.produce.Transact.Counts()["T"].RolledBack == 1 }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return b.txn.Transact.Counts()["T"].RolledBack == 1 }, eventually, time.Millisecond)
 
 	// The old messages are due before the new ones.
 	clock.move(2 * time.Minute)
@@ -165,10 +165,10 @@ func TestSendDuringDeletion(t *testing.T) {
 	b, p := startSmall(t)
 	p.send("T", 0, "old")
 	p.deleteTopic("T")
-	late := node.Draft{Message: message.Message{Topic: "T", Body: []byte("late"), BornHost: b.node.StoreHost, StoreHost: b.node.StoreHost}}
-	require.Nil(t, b.node.StoreInternal(&late))
+	late := msgstore.Draft{Message: message.Message{Topic: "T", Body: []byte("late"), BornHost: b.env.StoreHost, StoreHost: b.env.StoreHost}}
+	require.Nil(t, b.store.StoreInternal(&late))
 	p.ask(topicRequest("T"), nil)
-	low, high, _ := b.node.Store.QueueRange("T", 0)
+	low, high, _ := b.store.QueueRange("T", 0)
 	require.Equal(t, [2]int64{2, 2}, [2]int64{low, high})
 	require.True(t, b.clients.BeginsAtZero("T", 0))
 }
@@ -194,7 +194,7 @@ func TestDeletionsArePruned(t *testing.T) {
 
 	b.meta.Deletions.Prune(b.meta.Deletions.Get("U").Before.Pos - 1)
 	require.Equal(t, 2, b.meta.Deletions.Len())
-	b.meta.Deletions.Prune(b.node.Store.Max())
+	b.meta.Deletions.Prune(b.store.Max())
 	require.Nil(t, b.meta.Deletions.Get("U"))
 	require.True(t, b.clients.BeginsAtZero("T", 0))
 	p.send("U", 0, "new")

@@ -38,7 +38,7 @@ func TestDeliveryTimeRefused(t *testing.T) {
 		require.Contains(t, p.refused(batchRequest(t, 2, 1, nil, name, "2"), protocol.ResponseMessageIllegal), "send it alone")
 		require.Contains(t, p.refused(half("T", "x", name, "2"), protocol.ResponseMessageIllegal), "delay")
 	}
-	for _, q := range b.node.Store.Queues() {
+	for _, q := range b.store.Queues() {
 		require.Equal(t, tablelog.Topic, q.Topic, "something was stored")
 	}
 }
@@ -55,7 +55,7 @@ func TestDeliveryTimeNow(t *testing.T) {
 		p.require(p.call(batchRequest(t, 1, 1, nil, message.PropDelay, "0")), protocol.ResponseSuccess)
 		offset += 2
 		require.Eventually(t, func() bool {
-			_, high, _ := b.node.Store.QueueRange("T", 0)
+			_, high, _ := b.store.QueueRange("T", 0)
 			return high == offset
 		}, eventually, time.Millisecond, "%q", props)
 	}

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/lead"
 	"rmq/internal/base/run"
 	"rmq/replication"
 )
@@ -33,17 +33,16 @@ type leaving struct {
 // It does not wait if no other node leads, nor for rmq's own clients, which move at once. The end of ctx ends the wait.
 // Only Shutdown may follow.
 func (b *Broker) Drain(ctx context.Context) {
-	n := b.node
-	if !n.Serving.Load() || n.Leads() && !n.Mode().FailsOver() {
+	if !b.env.Serving.Load() || b.lead.Leads() && !b.lead.Mode().FailsOver() {
 		return
 	}
 	began := time.Now()
-	limit := n.Conf().DrainTimeout
+	limit := b.env.Conf().DrainTimeout
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	b.noteRouted(began)
-	n.Draining.Store(true)
-	n.BeginStop()
+	b.env.Draining.Store(true)
+	b.lead.BeginStop()
 	b.reconfig.Admit() // it declines the lead
 
 	// These two have their own limits, and Shutdown does not repeat them.
@@ -54,12 +53,12 @@ func (b *Broker) Drain(ctx context.Context) {
 	b.withdraw(context.WithoutCancel(ctx))
 
 	b.leaving.mu.Lock()
-	expiry := b.leaving.routed.Add(node.RouteLife)
+	expiry := b.leaving.routed.Add(lead.RouteLife)
 	b.leaving.mu.Unlock()
 	if count := b.staying(expiry); count > 0 {
-		n.Log.Info("draining: waiting for clients to move", "connections", count, "atMost", limit)
+		b.env.Log.Info("draining: waiting for clients to move", "connections", count, "atMost", limit)
 		why := b.awaitClients(ctx, expiry)
-		n.Log.Info("drain ended", "why", why, "took", time.Since(began))
+		b.env.Log.Info("drain ended", "why", why, "took", time.Since(began))
 	}
 
 	b.handBack(ctx)
@@ -73,12 +72,12 @@ func (b *Broker) Drain(ctx context.Context) {
 // handBack waits for a successor if this node of a pair has taken over during its drain. It is alone then, so no other node
 // could lead after its stop.
 func (b *Broker) handBack(ctx context.Context) {
-	if !b.node.InPair() || !b.node.Mode().FailsOver() || !b.logLeads() {
+	if !b.lead.InPair() || !b.lead.Mode().FailsOver() || !b.logLeads() {
 		return
 	}
-	b.node.Log.Info("draining: this node has taken over, and waits for another to hand the lead to")
-	for b.logLeads() && b.node.Poison.Load() == nil && run.Sleep(ctx, drainPoll, nil) {
-		if slices.ContainsFunc(b.node.Store.Status().Peers, func(p replication.Peer) bool { return p.InSync }) {
+	b.env.Log.Info("draining: this node has taken over, and waits for another to hand the lead to")
+	for b.logLeads() && b.store.Poison.Load() == nil && run.Sleep(ctx, drainPoll, nil) {
+		if slices.ContainsFunc(b.lead.Peers(), func(p replication.Peer) bool { return p.InSync }) {
 			b.handover(context.WithoutCancel(ctx))
 			return
 		}
@@ -93,9 +92,9 @@ func (b *Broker) awaitClients(ctx context.Context, expiry time.Time) (why string
 			led = time.Now()
 		}
 		switch {
-		case b.node.Poison.Load() != nil:
+		case b.store.Poison.Load() != nil:
 			return "the store has failed"
-		case time.Since(led) > leaderGrace || b.node.Leads() && b.logLeads():
+		case time.Since(led) > leaderGrace || b.lead.Leads() && b.logLeads():
 			return "no other node leads"
 		case !run.Sleep(ctx, drainPoll, nil):
 			return "it was interrupted, or its time is up"
@@ -106,10 +105,10 @@ func (b *Broker) awaitClients(ctx context.Context, expiry time.Time) (why string
 
 // reachesLeader reports whether another node leads and has its port open. A slave still names a master that has stopped.
 func (b *Broker) reachesLeader(ctx context.Context) bool {
-	if !b.node.LeaderAnswers() {
+	if !b.lead.Follows() {
 		return false
 	}
-	_, err := b.node.Leader.Conn(ctx, b.node.Role().Client)
+	_, err := b.env.Leader.Conn(ctx, b.lead.Role().LeaderAddr)
 	return err == nil
 }
 
@@ -117,14 +116,14 @@ func (b *Broker) reachesLeader(ctx context.Context) bool {
 // have moved, and an idle one may send at any moment. So that counts until expiry, when no cached route has this node.
 func (b *Broker) staying(expiry time.Time) int {
 	if time.Now().Before(expiry) {
-		return b.mux.Clients(clientQuiet, 2*node.RouteLife)
+		return b.mux.Clients(clientQuiet, 2*lead.RouteLife)
 	}
 	return b.mux.Clients(clientQuiet, 0)
 }
 
 // noteRouted records the time if routes send producers to this node.
 func (b *Broker) noteRouted(now time.Time) {
-	if b.node.Leads() || b.node.InRoutes.Load() {
+	if b.lead.Leads() || b.lead.InRoutes.Load() {
 		b.leaving.mu.Lock()
 		defer b.leaving.mu.Unlock()
 		b.leaving.routed = now

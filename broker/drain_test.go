@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/brokertest"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/lead"
 	"rmq/remoting/protocol"
 )
 
@@ -46,7 +46,7 @@ func TestDrainWaitsForClients(t *testing.T) {
 			ctx, interrupt := context.WithCancel(t.Context())
 			defer interrupt()
 			ended := startDrain(ctx, t, old)
-			until(t, "it is not ready", func() bool { return old.node.Draining.Load() && len(old.Ready()) > 0 })
+			until(t, "it is not ready", func() bool { return old.env.Draining.Load() && len(old.Ready()) > 0 })
 			p.send("T", 0, "forwarded")
 			require.False(t, ended())
 
@@ -58,7 +58,7 @@ func TestDrainWaitsForClients(t *testing.T) {
 			default:
 				s.stop(1)
 			}
-			require.Eventually(t, ended, node.RouteLife/2, time.Millisecond)
+			require.Eventually(t, ended, lead.RouteLife/2, time.Millisecond)
 		})
 	}
 }
@@ -73,11 +73,11 @@ func TestDrainWithoutWait(t *testing.T) {
 	forwarded := fromJava(sendRequest("T", 0, "another node"))
 	forwarded.Add(protocol.ExtForwardedFor, "127.0.0.1:1")
 	connect(t, master).ask(forwarded, nil)
-	require.Zero(t, master.staying(time.Now().Add(node.RouteLife)))
+	require.Zero(t, master.staying(time.Now().Add(lead.RouteLife)))
 
 	for _, b := range []*Broker{master, slave} {
 		idleProducer(t, b)
-		require.Eventually(t, startDrain(t.Context(), t, b), node.RouteLife/2, time.Millisecond)
+		require.Eventually(t, startDrain(t.Context(), t, b), lead.RouteLife/2, time.Millisecond)
 	}
 	require.True(t, master.Leads())
 }
@@ -100,6 +100,6 @@ func TestDrainEndsInTime(t *testing.T) {
 	old := s.nodes[s.leader()]
 	awaitInSync(t, old, 2)
 	idleProducer(t, old)
-	require.Eventually(t, startDrain(t.Context(), t, old), node.RouteLife/2, time.Millisecond)
+	require.Eventually(t, startDrain(t.Context(), t, old), lead.RouteLife/2, time.Millisecond)
 	awaitRole(t, old, false)
 }

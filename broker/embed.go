@@ -29,18 +29,18 @@ func (b *Broker) Connect(from net.Addr) (net.Conn, error) {
 func (b *Broker) CountRejectedConn() { b.mux.Server.CountRejectedConn() }
 
 // Leads reports whether this node takes messages for its name.
-func (b *Broker) Leads() bool { return b.node.Leads() }
+func (b *Broker) Leads() bool { return b.lead.Leads() }
 
 // LeaderAddr returns the leader's address for clients, "" if this node has no leader.
 func (b *Broker) LeaderAddr() string {
-	return b.node.Role().Client
+	return b.lead.Role().LeaderAddr
 }
 
 // Memory returns the bytes of memory that the process may use: its limit, or else all of the machine.
-func (b *Broker) Memory() int64 { return b.node.HostMemory }
+func (b *Broker) Memory() int64 { return b.env.HostMemory }
 
 // Budget returns the quotas from which a front end takes the memory for its clients.
-func (b *Broker) Budget() *memory.Budget { return b.node.Memory }
+func (b *Broker) Budget() *memory.Budget { return b.env.Memory }
 
 // Reload applies the live keys of next, the configuration as it was read again.
 func (b *Broker) Reload(next *Settings) error { return b.reconfig.Reload(next) }
@@ -59,7 +59,7 @@ func (b *Broker) NoteClosedPort(why string) { b.monitor.NoteClosedPort(why) }
 
 // Metrics returns the handler for scrapes by Prometheus.
 func (b *Broker) Metrics() http.Handler {
-	c := b.node.Conf()
+	c := b.env.Conf()
 	reg := prometheus.NewRegistry()
 	labels := prometheus.Labels{
 		"node_type": "broker",
@@ -71,7 +71,7 @@ func (b *Broker) Metrics() http.Handler {
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 	)
-	return &metrics.Page{Collect: b.Collect, Labels: labels, Others: reg, Memory: b.node.Memory}
+	return &metrics.Page{Collect: b.Collect, Labels: labels, Others: reg, Memory: b.env.Memory}
 }
 
 // Describe implements prometheus.Collector.
@@ -79,10 +79,10 @@ func (b *Broker) Describe(ch chan<- *prometheus.Desc) { metrics.DescribeAll(ch) 
 
 // Collect implements prometheus.Collector. It collects nothing unless the broker is serving.
 func (b *Broker) Collect(ch chan<- prometheus.Metric) {
-	if !b.node.Serving.Load() {
+	if !b.env.Serving.Load() {
 		return
 	}
-	m := metrics.Scrape{Ch: ch, MaxSeries: b.node.Conf().MetricSeries}
+	m := metrics.Scrape{Ch: ch, MaxSeries: b.env.Conf().MetricSeries}
 	m.Counter(descDenied, b.denied.Load())
 	b.mux.Collect(m)
 	for _, f := range b.features {

@@ -49,7 +49,7 @@ func failoverPair(t *testing.T, more ...string) *replicaSet {
 
 func (s *replicaSet) awaitTicket() {
 	until(s.t, "both nodes hold a ticket", func() bool {
-		return s.nodes[0].node.Failover().Witness != "" && s.nodes[1].node.Failover().Witness != ""
+		return s.nodes[0].lead.Failover().Witness != "" && s.nodes[1].lead.Failover().Witness != ""
 	})
 	s.settle()
 }
@@ -147,7 +147,7 @@ func TestFailoverKeepsAccessControl(t *testing.T) {
 	master, slave := s.leader(), s.follower()
 	open := s.restart(slave, "authenticationEnabled=false", "authorizationEnabled=false")
 	awaitKind(t, open, health.AccessControlOff)
-	until(t, "they are paired", func() bool { return open.node.Failover().Partner != "" })
+	until(t, "they are paired", func() bool { return open.lead.Failover().Partner != "" })
 	p := s.root()
 	require.Contains(t, p.require(p.call(request(protocol.RequestTransferLeader)), protocol.ResponseSystemError), "access control is off")
 

@@ -31,7 +31,7 @@ func startMember(t *testing.T, h *hub, id int, more ...string) *Broker {
 // elect makes one of some members lead, and waits until all know.
 func (h *hub) electMember(t *testing.T, b *Broker, id int, others ...*Broker) {
 	t.Helper()
-	h.elect("n"+strconv.Itoa(id), b.node.Advertised())
+	h.elect("n"+strconv.Itoa(id), b.env.Advertised())
 	awaitRole(t, b, true)
 	for _, o := range others {
 		awaitRole(t, o, false)
@@ -54,9 +54,9 @@ func TestFollowerForwardsSends(t *testing.T) {
 		require.Equal(t, ser, resp.Serialize)
 		id, err := message.ParseID(resp.GetString("msgId")[:32])
 		require.NoError(t, err)
-		require.Equal(t, lead.node.StoreHost, id.Host)
+		require.Equal(t, lead.env.StoreHost, id.Host)
 		require.Equal(t, "DefaultRegion", resp.GetString("MSG_REGION"))
-		require.Equal(t, lead.node.Advertised(), resp.GetString(protocol.ExtLeaderAddr))
+		require.Equal(t, lead.env.Advertised(), resp.GetString(protocol.ExtLeaderAddr))
 		l.dispatched()
 		offset, err := strconv.ParseInt(resp.GetString("queueOffset"), 10, 64)
 		require.NoError(t, err)
@@ -79,10 +79,10 @@ func TestFollowerForwardsSends(t *testing.T) {
 	require.NotNil(t, lead.Topics.Get("New"))
 
 	// One whose client has gone.
-	_, end, _ := lead.node.Store.QueueRange("T", 0)
+	_, end, _ := lead.store.QueueRange("T", 0)
 	require.NoError(t, f.conn.Oneway(sendRequest("T", 0, "oneway")))
 	require.Eventually(t, func() bool {
-		_, high, _ := lead.node.Store.QueueRange("T", 0)
+		_, high, _ := lead.store.QueueRange("T", 0)
 		return high > end
 	}, eventually, time.Millisecond)
 
@@ -100,7 +100,7 @@ func TestFollowerForwardsSends(t *testing.T) {
 	// Nothing is passed on twice.
 	resp := f.call(with(sendRequest("T", 0, "ring"), protocol.ExtForwardedFor, "10.0.0.1:1"))
 	f.require(resp, protocol.ResponseServiceNotAvailable)
-	require.Equal(t, lead.node.Advertised(), resp.GetString(protocol.ExtLeaderAddr))
+	require.Equal(t, lead.env.Advertised(), resp.GetString(protocol.ExtLeaderAddr))
 
 	require.Regexp(t, `\nrmq_sends_forwarded_total{[^}]*} [1-9]`, scraped(follow))
 
@@ -135,7 +135,7 @@ func TestFollowerAsksLeader(t *testing.T) {
 	find := request(protocol.RequestQueryMessage, "topic", "T", "key", "k", "maxNum", "32", "beginTimestamp", "0", "endTimestamp", strconv.FormatInt(time.Now().Add(time.Hour).UnixMilli(), 10))
 	l.dispatched()
 	l.require(l.call(find.Clone()), protocol.ResponseSuccess)
-	follow.node.InRoutes.Store(true)
+	follow.lead.InRoutes.Store(true)
 	f.require(f.call(find.Clone()), protocol.ResponseQueryNotFound)
 	resp = f.call(request(protocol.RequestQueryConsumeTimeSpan, "topic", "T", "group", "g"))
 	f.require(resp, protocol.ResponseSuccess)
@@ -147,11 +147,11 @@ func TestForwardsWaitForSuccessor(t *testing.T) {
 	h := newHub()
 	former, next := startMember(t, h, 0), startMember(t, h, 1)
 	h.electMember(t, former, 0, next)
-	steppedDown := former.node.Role()
+	steppedDown := former.Replication()
 	steppedDown.Role = replication.Follower
-	steppedDown.Client = next.node.Advertised()
-	former.node.ReportRole(steppedDown)
-	until(t, "it has stepped down", func() bool { return !former.node.Leads() })
+	steppedDown.Client = next.env.Advertised()
+	former.lead.Report(steppedDown)
+	until(t, "it has stepped down", func() bool { return !former.lead.Leads() })
 
 	p := connect(t, former)
 	response := make(chan *protocol.Command, 1)
@@ -198,9 +198,9 @@ func TestForwardsWaitForLeader(t *testing.T) {
 				if i == n/2 {
 					require.Eventually(t, func() bool { return b.produce.Forwarder.Parked.Load() == 1 }, eventually, time.Millisecond)
 					if elected == "this node" {
-						h.elect("n1", b.node.Advertised())
+						h.elect("n1", b.env.Advertised())
 					} else {
-						h.elect("n0", a.node.Advertised())
+						h.elect("n0", a.env.Advertised())
 					}
 				}
 			}
@@ -231,14 +231,14 @@ func TestForwardsWaitForLeader(t *testing.T) {
 	t.Run("in a moment", func(t *testing.T) { // the others know the new leader before it has begun to lead
 		h := newHub()
 		b := startMember(t, h, 0)
-		h.nodes[0].events.Role(replication.Status{Mode: replication.Raft, Role: replication.ReadOnly, ID: "n0", Leader: "n0", Client: b.node.Advertised(), Why: "just elected"})
+		h.nodes[0].events.Role(replication.Status{Mode: replication.Raft, Role: replication.ReadOnly, ID: "n0", Leader: "n0", Client: b.env.Advertised(), Why: "just elected"})
 		answer := make(chan *remoting.Call, 1)
 		require.NoError(t, connect(t, b).conn.Start(&remoting.Call{
 			Request: with(sendRequest("T", 0, "x"), protocol.ExtForwardedFor, "10.0.0.1:1"), Timeout: eventually,
 			Done: func(c *remoting.Call) { answer <- c },
 		}))
 		require.Eventually(t, func() bool { return b.produce.Forwarder.Parked.Load() == 1 }, eventually, time.Millisecond)
-		h.elect("n0", b.node.Advertised())
+		h.elect("n0", b.env.Advertised())
 		c := <-answer
 		require.NoError(t, c.Err)
 		require.Zero(t, c.Response.Code, "%s", c.Response.Remark)
@@ -312,12 +312,12 @@ func TestForwardsLeaveSilentLeader(t *testing.T) {
 	}}
 	require.NoError(t, p.conn.Start(call))
 	require.Eventually(t, func() bool { return a.produce.Sending.Load() == 1 }, eventually, time.Millisecond)
-	c.node.Store.(*fifth).acked.Advance(1 << 60)
+	c.store.Backend.(*fifth).acked.Advance(1 << 60)
 	h.electMember(t, c, 2, b)
 	p.send("T", 0, "next")
 	require.Contains(t, p.require(<-done, protocol.ResponseServiceNotAvailable), reject.UnknownOutcome)
 	require.EqualValues(t, 0, b.produce.Sending.Load())
-	a.node.Store.(*fifth).acked.Advance(1 << 60)
+	a.store.Backend.(*fifth).acked.Advance(1 << 60)
 }
 
 // Proves that name servers send producers to a follower only if it reaches the leader where clients do, and that an election

@@ -50,7 +50,7 @@ func startCrowded(t *testing.T, keys ...string) crowded {
 
 // bury puts a few segments of messages that nobody reads after the present ones, and returns the end of those.
 func (c crowded) bury() (end int64) {
-	end = c.b.node.Store.Max()
+	end = c.b.store.Max()
 	for range 20 {
 		c.send("Other", 0, strings.Repeat(".", 16000))
 	}
@@ -60,12 +60,12 @@ func (c crowded) bury() (end int64) {
 
 func (c crowded) awaitHolder(name string) {
 	c.tb.Helper()
-	require.Eventually(c.tb, func() bool { return strings.Contains(c.b.node.Store.Stats().HeldBy, name) }, eventually, tick)
+	require.Eventually(c.tb, func() bool { return strings.Contains(c.b.store.Stats().HeldBy, name) }, eventually, tick)
 }
 
 func (c crowded) awaitDeleted(pos int64) {
 	c.tb.Helper()
-	require.Eventually(c.tb, func() bool { return c.b.node.Store.Min() >= pos }, eventually, tick)
+	require.Eventually(c.tb, func() bool { return c.b.store.Min() >= pos }, eventually, tick)
 }
 
 // Proves that a full disk keeps each kind of pending message, that the rejection names its reader, and that the segment goes once
@@ -132,7 +132,7 @@ func TestFullDiskKeepsPending(t *testing.T) {
 			require.Eventually(t, func() bool {
 				return strings.Contains(b.refused(sendRequest("Other", 0, "x"), protocol.ResponseServiceNotAvailable), c.holder)
 			}, eventually, tick)
-			require.Zero(t, b.b.node.Store.Min())
+			require.Zero(t, b.b.store.Min())
 			if finish != nil {
 				b.disk.percent.Store(87)
 				until(t, "it takes writes", func() bool { return !has(b.b, health.DiskFull) })
@@ -187,7 +187,7 @@ func TestFullDiskMovesWaiting(t *testing.T) {
 	b.disk.percent.Store(87)
 	b.awaitDeleted(end)
 	for _, topic := range []string{message.TopicTimer, "RMQ_SYS_TRANS_HALF_TOPIC"} {
-		low, high, _ := b.b.node.Store.QueueRange(topic, 0)
+		low, high, _ := b.b.store.QueueRange(topic, 0)
 		require.Less(t, low, high, topic)
 	}
 }
@@ -198,7 +198,7 @@ func TestFullDiskOfSlave(t *testing.T) {
 	t.Parallel()
 	master := startCrowded(t)
 	slave := startCrowded(t, "brokerRole=SLAVE", "brokerId=1",
-		"haMasterAddress="+master.b.node.Conf().Address("127.0.0.1", master.b.node.Conf().HAListenPort))
+		"haMasterAddress="+master.b.env.Conf().Address("127.0.0.1", master.b.env.Conf().HAListenPort))
 	master.send("T", 0, "x")
 	master.beat("client", "G", "T")
 	master.commitTo("G", "T", 0)
@@ -210,7 +210,7 @@ func TestFullDiskOfSlave(t *testing.T) {
 	require.NoError(t, stopBroker(slave.b))
 	slave.peer = connect(t, startBroker(t, Options{FS: slave.disk, Settings: slave.b.o.Settings}))
 	slave.awaitHolder("consumer group G")
-	require.Zero(t, slave.b.node.Store.Min())
+	require.Zero(t, slave.b.store.Min())
 
 	master.commitTo("G", "T", 1)
 	slave.awaitDeleted(end)

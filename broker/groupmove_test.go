@@ -110,7 +110,7 @@ func TestProgressCountsMessages(t *testing.T) {
 		require.Len(t, r.take(0, "1"), 5)
 		r.write("5", "6")
 		require.Equal(t, [2]int64{3, 1}, r.lag())
-		require.Equal(t, r.b.node.StoreTime(chats, 0, 1, -1), r.figures().OldestTimestamp)
+		require.Equal(t, r.b.store.StoreTimeOr(chats, 0, 1, -1), r.figures().OldestTimestamp)
 
 		scrape := httptest.NewRecorder()
 		r.b.Metrics().ServeHTTP(scrape, httptest.NewRequest("GET", "/metrics", nil))

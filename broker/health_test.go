@@ -89,10 +89,10 @@ func TestPlantedFaults(t *testing.T) {
 		b := startBroker(t, Options{Settings: settings(t, t.TempDir())})
 		clock := new(movedClock)
 		o := Options{Clock: clock.now, Settings: settings(t, t.TempDir(), "brokerRole=SLAVE", "brokerId=1",
-			"haMasterAddress="+b.node.Conf().Address("127.0.0.1", b.node.Conf().HAListenPort))}
+			"haMasterAddress="+b.env.Conf().Address("127.0.0.1", b.env.Conf().HAListenPort))}
 		slave := startBroker(t, o)
 		skewed := func() bool {
-			slave.clocks.Compare(t.Context(), b.node.Advertised())
+			slave.clocks.Compare(t.Context(), b.env.Advertised())
 			return has(slave, health.ClockSkew)
 		}
 		clock.move(time.Minute)
@@ -105,7 +105,7 @@ func TestPlantedFaults(t *testing.T) {
 		awaitNote(t, b, health.ReplicaMissing)
 		p := connect(t, b)
 		forget := func(which string) *protocol.Command { return request(protocol.RequestForgetBroker, "broker", which) }
-		for _, which := range []string{slave.node.Advertised(), "broker-a:1", "broker-a"} {
+		for _, which := range []string{slave.env.Advertised(), "broker-a:1", "broker-a"} {
 			slave = startBroker(t, o)
 			until(t, "it is back", func() bool { return len(b.Replication().Peers) == 1 && !has(b, health.ReplicaMissing) })
 			p.refused(forget(which), protocol.ResponseQueryNotFound)

@@ -57,13 +57,13 @@ func TestMasterComesBackElsewhere(t *testing.T) {
 	follows := func(topic string, m *Broker) {
 		t.Helper()
 		require.Eventually(t, func() bool {
-			return slave.Topics.Get(topic) != nil && slave.node.Store.Status().Client == m.node.Conf().ClientAddr()
+			return slave.Topics.Get(topic) != nil && slave.Replication().Client == m.env.Conf().ClientAddr()
 		}, eventually, 5*time.Millisecond, topic)
 		require.Equal(t, ha, *slave.slave.HAMaster.Load())
 	}
-	ns.name(first.node.Conf().ClientAddr())
+	ns.name(first.env.Conf().ClientAddr())
 	follows("First", first)
-	ns.name(second.node.Conf().ClientAddr())
+	ns.name(second.env.Conf().ClientAddr())
 	require.NoError(t, stopBroker(first))
 	follows("Second", second)
 }
@@ -88,11 +88,11 @@ func TestMasterFoundBeside(t *testing.T) {
 			},
 		})
 		found := func() bool {
-			return slave.Topics.Get("T") != nil && slave.node.Store.Status().Client == master.node.Conf().ClientAddr()
+			return slave.Topics.Get("T") != nil && slave.Replication().Client == master.env.Conf().ClientAddr()
 		}
 		if other {
 			slave.slave.GuessMaster(t.Context())
-			require.Empty(t, slave.node.Store.Status().Client, "a master of another name")
+			require.Empty(t, slave.Replication().Client, "a master of another name")
 			continue
 		}
 		require.Eventually(t, found, eventually, 5*time.Millisecond)

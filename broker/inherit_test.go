@@ -5,7 +5,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/addon/delay"
 	"rmq/broker/internal/addon/delay/timer"
 	"rmq/broker/internal/addon/receive"
 	"rmq/broker/internal/core/names"
@@ -35,8 +34,8 @@ func TestSlaveOfApacheStartsAgain(t *testing.T) {
 	slave := startBroker(t, Options{Settings: settings(t, dir, "brokerRole=SLAVE", "brokerId=1")})
 	const delivered = 1_700_000_000_000
 	apache := timer.State{First: [2]int64{(delivered + 1) << 1, 0}}
-	require.NoError(t, slave.tables.TakeDocument(delay.TimerName, apache.Checkpoint()))
-	require.NoError(t, slave.tables.TakeDocument(delay.DelayOffsetName, []byte(`{"offsetTable":{3:7}}`)))
+	require.NoError(t, slave.tables.TakeDocument(names.TimerName, apache.Checkpoint()))
+	require.NoError(t, slave.tables.TakeDocument(names.DelayOffsetName, []byte(`{"offsetTable":{3:7}}`)))
 	require.NoError(t, stopBroker(slave))
 
 	again := startBroker(t, Options{Settings: settings(t, dir, "brokerRole=SLAVE", "brokerId=1")})

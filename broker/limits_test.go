@@ -180,7 +180,7 @@ func TestBusyDisk(t *testing.T) {
 // A lite pull brings what a pull brings. The fast port serves everything but pulls.
 func TestLitePull(t *testing.T) {
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir())})
-	fast := dial(t, b, b.node.Conf().FastPort(), nil)
+	fast := dial(t, b, b.env.Conf().FastPort(), nil)
 	fast.send("T", 0, "x")
 	fast.dispatched()
 	req := pullRequest("G", "T", 0, 0, "*", 0)

@@ -429,11 +429,11 @@ func startChatsPair(t *testing.T) (m member, promote func() *peer) {
 	m = member{connect(t, master), "g", "c1"}
 	m.makeChats()
 	return m, func() *peer {
-		require.Eventually(t, func() bool { return slave.node.Store.Dispatched() >= master.node.Store.Max() }, eventually, time.Millisecond)
+		require.Eventually(t, func() bool { return slave.store.Dispatched() >= master.store.Max() }, eventually, time.Millisecond)
 		require.NoError(t, stopBroker(master))
 		p := connect(t, slave)
 		p.ask(request(protocol.RequestPromoteReplica, "acceptLoss", "true"), nil)
-		require.Eventually(t, slave.node.Writes, eventually, time.Millisecond)
+		require.Eventually(t, slave.lead.Writes, eventually, time.Millisecond)
 		return p
 	}
 }

@@ -37,7 +37,7 @@ func TestDeadOwnerFreesQueues(t *testing.T) {
 	t.Parallel()
 	b, shift, owner := startOrdered(t)
 	side := &consumerSide{}
-	next := dial(t, b, b.node.Conf().ListenPort, side)
+	next := dial(t, b, b.env.Conf().ListenPort, side)
 	next.beat("second", "G", "T")
 	gone(t, b, owner)
 	require.Empty(t, next.lockOf("G", "second", 0), "the owner may come back")

@@ -60,7 +60,7 @@ func TestManyTopics(t *testing.T) {
 	p.ask(deleting(created[8:]...), nil)
 	require.Equal(t, before, fulls())
 	require.Equal(t, []string{"T7"}, b.Offsets.TopicsOf("G"))
-	low, high, _ := b.node.Store.QueueRange("T8", 0)
+	low, high, _ := b.store.QueueRange("T8", 0)
 	require.Equal(t, [2]int64{1, 1}, [2]int64{low, high})
 	require.NoError(t, b.Shutdown(t.Context()))
 

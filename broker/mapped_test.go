@@ -29,7 +29,7 @@ func startWithBacklog(t *testing.T, n int, more ...string) (*peer, *engine.Store
 	}
 	require.NoError(t, stopBroker(p.b))
 	p = connect(t, startBroker(t, Options{Settings: settings(t, dir, more...)}))
-	return p, p.b.node.Store.(*ha.Service).Store
+	return p, p.b.store.Backend.(*ha.Service).Store
 }
 
 // Proves that responses which wait for a slow client, in its socket or in the broker, keep their verified bytes when
@@ -45,7 +45,7 @@ func TestSlowClientBesideRepair(t *testing.T) {
 			segment := first.Range.File
 			first.Release()
 
-			conn, err := net.Dial("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(p.b.node.Conf().ListenPort)))
+			conn, err := net.Dial("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(p.b.env.Conf().ListenPort)))
 			require.NoError(t, err)
 			defer conn.Close()
 			require.NoError(t, conn.SetDeadline(time.Now().Add(time.Minute)))

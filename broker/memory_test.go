@@ -26,7 +26,7 @@ func TestLowerMemoryLimitWins(t *testing.T) {
 		b, err := New(Options{FS: vfstest.NewHeap(), Settings: settings(t, "/store", "memoryLimit="+key), MemoryLimit: 256 << 20})
 		require.NoError(t, err)
 		require.Equal(t, want, b.Budget().Limit)
-		require.Equal(t, want.Of(memory.Entries), b.node.EngineOptions().QueueCache)
+		require.Equal(t, want.Of(memory.Entries), b.env.EngineOptions().QueueCache)
 	}
 }
 

@@ -79,10 +79,10 @@ func TestHealth(t *testing.T) {
 	require.Empty(t, b.Ready())
 	require.Empty(t, b.Alive())
 	cause := errors.Join(engine.ErrPoisoned, errors.New("EIO"))
-	b.node.Poison.Store(&cause)
+	b.store.Poison.Store(&cause)
 	require.ErrorContains(t, errors.New(strings.Join(b.Alive(), "")), "EIO")
 	require.Equal(t, b.Alive(), b.Ready())
-	b.node.Poison.Store(nil)
+	b.store.Poison.Store(nil)
 	require.NoError(t, stopBroker(b))
 	require.Len(t, b.Ready(), 1)
 

@@ -127,7 +127,7 @@ func TestCopyOfLoneMaster(t *testing.T) {
 	s.awaitRoutes(adminAt(t, nameServer))
 
 	s.start(other, "namesrvAddr=")
-	until(t, "it follows", func() bool { return s.nodes[other].node.Store.Status().Client == s.nodes[master].Config().ClientAddr() })
+	until(t, "it follows", func() bool { return s.nodes[other].Replication().Client == s.nodes[master].Config().ClientAddr() })
 	connect(t, s.nodes[master]).send("T", 0, "x")
 }
 

@@ -26,11 +26,11 @@ func startAlone(t *testing.T, o Options, more ...string) (*Broker, *peer) {
 func onlyOnce(t *testing.T, b *Broker, topic string, n int64, level int) {
 	t.Helper()
 	require.Eventually(t, func() bool {
-		_, high, _ := b.node.Store.QueueRange(topic, 0)
+		_, high, _ := b.store.QueueRange(topic, 0)
 		progress := b.delay.Schedule.Progress()[level]
 		return high >= n && progress[0] == progress[1]
 	}, eventually, time.Millisecond)
-	_, high, _ := b.node.Store.QueueRange(topic, 0)
+	_, high, _ := b.store.QueueRange(topic, 0)
 	require.Equal(t, n, high, "messages of %s", topic)
 }
 

@@ -41,7 +41,7 @@ func newBlackout(t *testing.T) *blackout {
 	awaitRole(t, o.members[0], false)
 	for _, b := range o.members {
 		require.Eventually(t, func() bool { return b.Offsets.Offsets("Other", "T") != nil }, eventually, time.Millisecond)
-		b.node.Store.(*fifth).gap.Store(true)
+		b.store.Backend.(*fifth).gap.Store(true)
 	}
 	return o
 }
@@ -119,9 +119,9 @@ func TestBoundsOutliveLeader(t *testing.T) {
 			o.refill()
 		},
 		"the bounds cannot be replicated at first": func(o *blackout) {
-			first := o.members[0].node
+			first := o.members[0]
 			o.hub.failSaves(errors.New("a transfer is in progress"))
-			o.hub.elect("n0", first.Advertised())
+			o.hub.elect("n0", first.env.Advertised())
 			labtest.Never(o, 50*time.Millisecond, "it leads", first.Leads)
 			o.hub.failSaves(nil)
 			awaitRole(o.T, o.members[0], true)

@@ -41,7 +41,7 @@ func TestQueryOffset(t *testing.T) {
 	require.Equal(t, "0", p.ask(query("0"), nil).GetString("offset"))
 	require.Equal(t, "0", p.ask(query("0", "setZeroIfNotFound", "true"), nil).GetString("offset"))
 	require.Contains(t, p.refused(query("0", "setZeroIfNotFound", "false"), protocol.ResponseQueryNotFound), "do not set to zero")
-	p.b.node.HostMemory = 0 // the first message is taken for long out of memory
+	p.b.env.HostMemory = 0 // the first message is taken for long out of memory
 	p.send("T", 0, "second")
 	p.dispatched()
 	p.refused(query("0"), protocol.ResponseQueryNotFound)
@@ -80,7 +80,7 @@ func TestQueueOffsets(t *testing.T) {
 	p.dispatched()
 	require.EqualValues(t, 3, p.offset(protocol.RequestGetMaxOffset, at...))
 	require.Zero(t, p.offset(protocol.RequestGetMinOffset, at...))
-	first, err := p.b.node.Store.StoreTime("T", 0, 0)
+	first, err := p.b.store.StoreTime("T", 0, 0)
 	require.NoError(t, err)
 	require.Equal(t, strconv.FormatInt(first, 10), p.ask(request(protocol.RequestGetEarliestMsgStoreTime, at...), nil).GetString("timestamp"))
 	search := func(millis int64, bound string) int64 {
@@ -173,7 +173,7 @@ func TestResetOffset(t *testing.T) {
 
 	p.ask(reset(), &body) // to the end, all queues
 	require.Equal(t, map[protocol.MessageQueue]int64{q(0): 5, q(1): 0}, body.OffsetTable)
-	first, err := b.node.Store.StoreTime("T", 0, 0)
+	first, err := b.store.StoreTime("T", 0, 0)
 	require.NoError(t, err)
 	p.ask(with(reset(), "timestamp", strconv.FormatInt(first-1, 10)), &body)
 	require.Equal(t, map[protocol.MessageQueue]int64{q(0): 0, q(1): 0}, body.OffsetTable)
@@ -278,12 +278,12 @@ func TestQueryMessages(t *testing.T) {
 		}
 		return out
 	}
-	before := p.b.node.Store.Dispatched() // the broker may write a table into its log at any moment
+	before := p.b.store.Dispatched() // the broker may write a table into its log at any moment
 	resp := p.ask(query("k"), nil)
 	require.Equal(t, []string{"0", "1", "2"}, bodies(resp))
 	indexed := mustInt(t, resp.GetString("indexLastUpdatePhyoffset"))
 	require.GreaterOrEqual(t, indexed, before)
-	require.LessOrEqual(t, indexed, p.b.node.Store.Max())
+	require.LessOrEqual(t, indexed, p.b.store.Max())
 	require.NotEmpty(t, resp.GetString("indexLastUpdateTimestamp"))
 	require.Equal(t, []string{"1"}, bodies(p.ask(query("k1"), nil)))
 	require.Equal(t, []string{"2"}, bodies(p.ask(query("U2", "_UNIQUE_KEY_QUERY", "true"), nil)))
@@ -301,7 +301,7 @@ func TestQueryMessages(t *testing.T) {
 	id, err := message.ParseID(ids[1])
 	require.NoError(t, err)
 	require.Equal(t, []string{"1"}, bodies(p.ask(request(protocol.RequestViewMessageByID, "offset", strconv.FormatInt(id.Pos, 10)), nil)))
-	for _, pos := range []int64{id.Pos + 1, p.b.node.Store.Max() + 1, 1 << 40, -1} {
+	for _, pos := range []int64{id.Pos + 1, p.b.store.Max() + 1, 1 << 40, -1} {
 		require.Equal(t, "can not find message by the offset, "+strconv.FormatInt(pos, 10),
 			p.refused(request(protocol.RequestViewMessageByID, "offset", strconv.FormatInt(pos, 10)), protocol.ResponseSystemError))
 	}
@@ -364,12 +364,12 @@ func TestRuntimeInfo(t *testing.T) {
 	var stats protocol.BrokerStatsData
 	p.ask(request(protocol.RequestViewBrokerStatsData, "statsName", "TOPIC_PUT_NUMS", "statsKey", "T"), &stats)
 	// The broker may write a table into its log at any moment.
-	before := p.b.node.Store.Max()
+	before := p.b.store.Max()
 	var ha protocol.HARuntimeInfo
 	p.ask(request(protocol.RequestGetBrokerHAStatus), &ha)
 	require.True(t, ha.Master)
 	require.GreaterOrEqual(t, ha.MasterCommitLogMaxOffset, before)
-	require.LessOrEqual(t, ha.MasterCommitLogMaxOffset, p.b.node.Store.Stats().Appended)
+	require.LessOrEqual(t, ha.MasterCommitLogMaxOffset, p.b.store.Stats().Appended)
 }
 
 func mustInt(t *testing.T, s string) int64 {

@@ -19,7 +19,7 @@ func TestPopOutlastsLead(t *testing.T) {
 
 	// The whole table that fails in one lead must not count in the next.
 	h.electMember(t, second, 1, first)
-	require.Eventually(t, second.node.Writes, eventually, time.Millisecond)
+	require.Eventually(t, second.lead.Writes, eventually, time.Millisecond)
 	h.failSaves(errors.New("no space"))
 	second.receive.Pops.Table.Touch()
 	require.Error(t, second.receive.Pops.Saver.Save())
@@ -28,7 +28,7 @@ func TestPopOutlastsLead(t *testing.T) {
 
 	key := pop.Key{Group: "g", Topic: "t"}
 	send := func(leader *Broker) *peer {
-		require.Eventually(t, leader.node.Writes, eventually, time.Millisecond)
+		require.Eventually(t, leader.lead.Writes, eventually, time.Millisecond)
 		p := connect(t, leader)
 		p.send("t", 0, "x")
 		p.dispatched()
@@ -69,7 +69,7 @@ func TestPopAcrossResignation(t *testing.T) {
 	p, clock := startPopping(t, 16, 1)
 	replaceSaves(p.b, func() error {
 		clock.move(time.Second)
-		p.b.receive.TakeOver(p.b.node.Role())
+		p.b.receive.Lead(p.b.lead.Term())
 		return nil
 	})
 	p.require(p.call(popRequest("g", "t", time.Hour, 0)), protocol.ResponseServiceNotAvailable)

@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/core/node"
 	"rmq/remoting/protocol"
 )
 
@@ -60,10 +59,10 @@ func TestPopBeforeTablesAreRead(t *testing.T) {
 	p.dispatched()
 	got := p.pop(popRequest("g", "t", time.Hour, 0, "maxMsgNums=1"))
 	require.Len(t, got, 1)
-	b.node.SetStage(node.Leading)
+	b.lead.Serve()
 	require.EqualValues(t, protocol.ResponseServiceNotAvailable, p.call(popRequest("g", "t", time.Hour, 0)).Code)
 	require.Equal(t, protocol.ResponseServiceNotAvailable, p.ack("g", "t", got[0]))
-	b.node.SetStage(node.Writing)
+	b.lead.Write()
 	require.Len(t, p.pop(popRequest("g", "t", time.Hour, 0)), 1, "the pop that was refused has taken it")
 	require.Equal(t, protocol.ResponseSuccess, p.hide("g", "t", got[0], 0))
 }

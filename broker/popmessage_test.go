@@ -97,7 +97,7 @@ func TestPop(t *testing.T) {
 	require.NoError(t, b.Groups.Put(&group))
 	require.Equal(t, protocol.ResponseSuccess, p.hide("g", "t", again[0], 0))
 	require.Eventually(t, func() bool {
-		_, high, _ := b.node.Store.QueueRange("%DLQ%g", 0)
+		_, high, _ := b.store.QueueRange("%DLQ%g", 0)
 		return high == 1
 	}, eventually, 10*time.Millisecond)
 	require.Equal(t, []string{got[0].body}, p.pull("x", "%DLQ%g", 0, 0, "*", 0).bodies())

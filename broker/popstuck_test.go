@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/addon/receive"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/rpc"
 	"rmq/broker/internal/core/tables"
@@ -185,7 +185,7 @@ func TestDeadLetterWaitsAlone(t *testing.T) {
 		p, clock := startPopping(t, 0, 3)
 		full := reject.New(protocol.ResponseServiceNotAvailable, "the disk is full")
 		refuses := make(chan struct{})
-		p.b.produce.Transforms = append(p.b.produce.Transforms, func(*node.Draft) *reject.Error {
+		p.b.produce.Transforms = append(p.b.produce.Transforms, func(*msgstore.Draft) *reject.Error {
 			select {
 			case <-refuses:
 				return nil

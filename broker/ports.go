@@ -12,10 +12,10 @@ import (
 
 // portsFree tries both ports, so that a store is not opened in vain.
 func (b *Broker) portsFree(ctx context.Context) error {
-	c := b.node.Conf()
+	c := b.env.Conf()
 	for _, port := range []int{c.ListenPort, c.FastPort()} {
 		addr := net.JoinHostPort(c.BindAddress, strconv.Itoa(port))
-		l, err := b.node.ListenAt(ctx, addr)
+		l, err := b.env.ListenAt(ctx, addr)
 		if err != nil {
 			return portError(err)
 		}
@@ -41,11 +41,11 @@ func (b *Broker) listen(ctx context.Context, c *Config) (err error) {
 		Name:          "remoting",
 		Handler:       b,
 		IdleTimeout:   c.ConnectionMaxIdle,
-		Logger:        b.node.Log,
-		Memory:        b.node.Memory,
+		Logger:        b.env.Log,
+		Memory:        b.env.Memory,
 		MaxFrameBytes: int(c.MaxFrameBytes),
-		TLS:           b.node.TLS.Port.Config,
-		RequireTLS:    b.node.TLS.Port.Required,
+		TLS:           b.env.TLS.Port.Config,
+		RequireTLS:    b.env.TLS.Port.Required,
 	})
 	if err != nil {
 		return err
@@ -61,7 +61,7 @@ func (b *Broker) listen(ctx context.Context, c *Config) (err error) {
 	}
 	for _, l := range listeners {
 		addr := net.JoinHostPort(c.BindAddress, strconv.Itoa(l.port))
-		port, err := b.node.ListenAt(ctx, addr)
+		port, err := b.env.ListenAt(ctx, addr)
 		if err != nil {
 			return portError(err)
 		}

@@ -27,7 +27,7 @@ func TestPromotedBeforeSync(t *testing.T) {
 	slave := startBroker(t, Options{FS: disk, Settings: settings(t, path.Join(dir, "s"), "brokerRole=SLAVE", "brokerId=1", "flushDiskType=SYNC_FLUSH", "haMasterAddress=127.0.0.1:"+ha)})
 	m, s := connect(t, master), connect(t, slave)
 	m.send("T", 1, "timed", "TIMER_DELAY_MS", "3000")
-	require.Eventually(t, func() bool { return slave.node.Store.Stats().Flushed == master.node.Store.Max() }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return slave.store.Stats().Flushed == master.store.Max() }, eventually, time.Millisecond)
 
 	for _, dir := range []string{"prepared", "commitlog"} { // where segments are made, and where they are
 		disk.Add(vfstest.Rule{Op: vfs.OpSync, Match: "*/" + dir + "/*", Stall: gate})
@@ -36,7 +36,7 @@ func TestPromotedBeforeSync(t *testing.T) {
 	m.call(ended(t, sent, message.FlagCommit))
 	require.Equal(t, "paid", string(m.await("T", 0, 0).Body))
 	require.Equal(t, "timed", string(m.await("T", 1, 0).Body))
-	require.Eventually(t, func() bool { return slave.node.Store.Stats().Written == master.node.Store.Max() }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return slave.store.Stats().Written == master.store.Max() }, eventually, time.Millisecond)
 	require.NoError(t, stopBroker(master))
 	first := s.ask(request(protocol.RequestPromoteReplica, "prepare", "true"), nil)
 	clock, err := strconv.ParseInt(first.GetString("clock"), 10, 64)
@@ -54,6 +54,6 @@ func TestPromotedBeforeSync(t *testing.T) {
 	s.call(ended(t, sent, message.FlagCommit)) // its producer has not got the answer, or is asked
 	s.send("T", 1, "later", "TIMER_DELAY_MS", "100")
 	require.Equal(t, "later", string(s.await("T", 1, 1).Body))
-	_, paid, _ := slave.node.Store.QueueRange("T", 0)
+	_, paid, _ := slave.store.QueueRange("T", 0)
 	require.EqualValues(t, 1, paid)
 }

@@ -156,7 +156,7 @@ func TestPullChecks(t *testing.T) {
 	require.EqualValues(t, pull.ForbidBroker, got.header.ForbiddenType)
 
 	// The fast port serves no pulls.
-	fast := dial(t, b, b.node.Conf().FastPort(), nil)
+	fast := dial(t, b, b.env.Conf().FastPort(), nil)
 	fast.require(fast.call(pullRequest("on", "T", 0, 0, "*", 0)), protocol.ResponseRequestCodeNotSupported)
 	fast.send("T", 0, "fast")
 }
@@ -314,7 +314,7 @@ func TestPullFromFile(t *testing.T) {
 	b = startBroker(t, Options{Settings: settings(t, dir)})
 	p = connect(t, b)
 	var r engine.ReadResult
-	require.ErrorIs(t, b.node.Store.Read(&r, &engine.ReadQuery{Topic: "T", MaxCount: 1, MaxBytes: 1, InMemory: true}), engine.ErrCold)
+	require.ErrorIs(t, b.store.Read(&r, &engine.ReadQuery{Topic: "T", MaxCount: 1, MaxBytes: 1, InMemory: true}), engine.ErrCold)
 	r.Release()
 	cold := p.pull("G", "T", 0, 0, "*", 0)
 	require.Len(t, cold.records, n)
@@ -348,7 +348,7 @@ func TestGather(t *testing.T) {
 	gather := func(topic string, leastRuns int) {
 		op := b.pull.PullPool.Get().(*pull.PullOp)
 		defer op.Release()
-		require.NoError(t, b.node.Store.Read(&op.Result, &engine.ReadQuery{Topic: topic, MaxCount: 32, MaxBytes: 1 << 20, InMemory: true}))
+		require.NoError(t, b.store.Read(&op.Result, &engine.ReadQuery{Topic: topic, MaxCount: 32, MaxBytes: 1 << 20, InMemory: true}))
 		op.Gather(&op.Result)
 		var all []byte
 		// The broker's own records, such as metadata, may split a run.
@@ -384,7 +384,7 @@ func TestTail(t *testing.T) {
 	defer senders.Wait()
 	senders.Add(1)
 	s := connect(t, b)
-	b.node.Tasks.Go("test-sender", func(context.Context) error {
+	b.env.Tasks.Go("test-sender", func(context.Context) error {
 		defer senders.Done()
 		for i := 1; i < n; i++ {
 			s.send("T", 0, strconv.FormatInt(int64(i), 10), message.PropTags, "A")

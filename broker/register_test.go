@@ -16,7 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/env"
 	"rmq/broker/internal/core/register"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/wire/remoting"
@@ -145,7 +145,7 @@ func TestRivalMaster(t *testing.T) {
 	other.stop()
 	ns.await("TBW102")
 	require.NoError(t, b.Shutdown(t.Context()))
-	require.Contains(t, said.String(), "brokerName=broker-a this="+b.node.Advertised()+" other="+other.addr)
+	require.Contains(t, said.String(), "brokerName=broker-a this="+b.env.Advertised()+" other="+other.addr)
 }
 
 // All name servers hear of the broker at its start, of a new topic before its first message is answered,
@@ -163,7 +163,7 @@ func TestRegister(t *testing.T) {
 	header := first.header
 	first.mu.Unlock()
 	require.Equal(t, protocol.RegisterBrokerHeader{
-		BrokerName: "broker-a", BrokerAddr: b.node.Advertised(), ClusterName: "DefaultCluster", HAServerAddr: "127.0.0.1:12345",
+		BrokerName: "broker-a", BrokerAddr: b.env.Advertised(), ClusterName: "DefaultCluster", HAServerAddr: "127.0.0.1:12345",
 		BodyCRC32: header.BodyCRC32, EnableActingMaster: new(bool),
 	}, header)
 
@@ -256,11 +256,11 @@ func TestRegisterNames(t *testing.T) {
 	var mu sync.Mutex
 	answers := [][]string{nil, {"127.0.0.9", host}, {host}}
 	named := func() *Config {
-		c := *b.node.Conf()
+		c := *b.env.Conf()
 		c.NamesrvAddr = []string{"names.test:" + port}
 		return &c
 	}
-	r := &register.Registrar{Conf: named, Identity: b.register.Identity, Topics: b.Topics, Log: b.node.Log, Lookup: func(context.Context, string) ([]string, error) {
+	r := &register.Registrar{Conf: named, Identity: b.register.Identity, Topics: b.Topics, Log: b.env.Log, Lookup: func(context.Context, string) ([]string, error) {
 		mu.Lock()
 		defer mu.Unlock()
 		a := answers[0]
@@ -287,14 +287,14 @@ func TestRegisterNames(t *testing.T) {
 func TestTopicCreatedAtStart(t *testing.T) {
 	n := startNamesrv(t, "")
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir())})
-	conf := *b.node.Conf()
+	conf := *b.env.Conf()
 	conf.NamesrvAddr = []string{n.addr}
-	r := &register.Registrar{Conf: func() *Config { return &conf }, Identity: b.register.Identity, Topics: b.Topics, Log: b.node.Log}
+	r := &register.Registrar{Conf: func() *Config { return &conf }, Identity: b.register.Identity, Topics: b.Topics, Log: b.env.Log}
 	began := time.Now()
 	require.NoError(t, r.Start(t.Context()))
 	defer func() { require.NoError(t, r.Stop(context.Background())) }()
 	r.Changed(t.Context(), nil)
-	require.True(t, n.knows("TBW102") || time.Since(began) >= node.RegisterWait, "Changed has not waited")
+	require.True(t, n.knows("TBW102") || time.Since(began) >= env.RegisterWait, "Changed has not waited")
 }
 
 // versions is a name server that is asked for the version of topics.
@@ -325,7 +325,7 @@ func TestQueryDataVersion(t *testing.T) {
 	require.NoError(t, err)
 	for changed, patience := range map[string]string{"false": "60000", "true": "60000", "": "50"} {
 		b := startBroker(t, Options{Settings: settings(t, t.TempDir(), "forceRegister=false", "registerBrokerTimeoutMills="+patience)})
-		require.False(t, b.node.Conf().ForceRegister)
+		require.False(t, b.env.Conf().ForceRegister)
 		conn := dial(t, b, int(netip.MustParseAddrPort(at.String()).Port()), nil).conn
 		v.changed <- changed
 		require.Equal(t, changed != "false", b.register.Registrar.Outdated(t.Context(), conn), changed)
@@ -365,10 +365,10 @@ func TestForeignMemberLeavesRoutes(t *testing.T) {
 	t.Parallel()
 	ns := startNamesrv(t, "")
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir())})
-	conf := *b.node.Conf()
+	conf := *b.env.Conf()
 	conf.NamesrvAddr = []string{ns.addr}
 	var foreign atomic.Bool
-	r := &register.Registrar{Conf: func() *Config { return &conf }, Identity: b.register.Identity, Topics: b.Topics, Log: b.node.Log}
+	r := &register.Registrar{Conf: func() *Config { return &conf }, Identity: b.register.Identity, Topics: b.Topics, Log: b.env.Log}
 	r.Foreign = foreign.Load
 	require.NoError(t, r.Start(t.Context()))
 	defer func() { require.NoError(t, r.Stop(t.Context())) }()

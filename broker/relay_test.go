@@ -68,7 +68,7 @@ func TestRelay(t *testing.T) {
 		resp.Add("extra", "1")
 		resp.Body = append([]byte("for "), req.GetString("clientId")...)
 	}}
-	p := dial(t, b, b.node.Conf().ListenPort, side)
+	p := dial(t, b, b.env.Conf().ListenPort, side)
 	p.beat("c1", "G", "T")
 	info := request(protocol.RequestGetConsumerRunningInfo, "consumerGroup", "G", "clientId", "c1", "jstackEnable", "true", "unknown", "kept",
 		"AccessKey", "root", "Signature", "c2lnbmVk", "SecurityToken", "t")
@@ -91,7 +91,7 @@ func TestRelay(t *testing.T) {
 	require.NoError(t, message.ParseRecord(asked.Body, &r))
 	require.Equal(t, "body", string(r.Body))
 	require.Contains(t, admin.refused(with(direct, "msgId", "nope"), protocol.ResponseSystemError), "no message id")
-	gone := message.ID{Host: b.node.StoreHost, Pos: 1 << 40}
+	gone := message.ID{Host: b.env.StoreHost, Pos: 1 << 40}
 	require.Contains(t, admin.refused(with(direct, "msgId", gone.String()), protocol.ResponseSystemError), "can not find message")
 }
 
@@ -138,7 +138,7 @@ func TestConsumerStatus(t *testing.T) {
 			require.Equal(t, []string{"T", "G"}, []string{req.GetString("topic"), req.GetString("group")})
 			resp.Body = []byte(`{"consumerTable":{},"messageQueueTable":{{"brokerName":"broker-a","queueId":` + strconv.Itoa(i) + `,"topic":"T"}:` + strconv.Itoa(10+i) + `}}`)
 		}}
-		dial(t, b, b.node.Conf().ListenPort, side).beat(id, "G", "T")
+		dial(t, b, b.env.Conf().ListenPort, side).beat(id, "G", "T")
 	}
 	var body protocol.ConsumerStatusBody
 	q := func(id int32) protocol.MessageQueue {
@@ -167,8 +167,8 @@ func TestResetByClients(t *testing.T) {
 	require.Contains(t, admin.refused(reset("-1", "true"), protocol.ResponseConsumerNotOnline), "Consumer not online, so can not reset offset, Group: G Topic: T")
 
 	java, cpp := &consumerSide{}, &consumerSide{}
-	dial(t, b, b.node.Conf().ListenPort, java).beat("java", "G", "T")
-	q := dial(t, b, b.node.Conf().ListenPort, cpp)
+	dial(t, b, b.env.Conf().ListenPort, java).beat("java", "G", "T")
+	q := dial(t, b, b.env.Conf().ListenPort, cpp)
 	beat := withBody(request(protocol.RequestHeartBeat), protocol.HeartbeatData{ClientID: "cpp", ConsumerDataSet: []protocol.ConsumerData{{GroupName: "G"}}})
 	beat.Language = protocol.CPP
 	q.ask(beat, nil)
@@ -191,7 +191,7 @@ func TestResetByClients(t *testing.T) {
 func TestNoticesOnTheWire(t *testing.T) {
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir())})
 	side := &consumerSide{}
-	p := dial(t, b, b.node.Conf().ListenPort, side)
+	p := dial(t, b, b.env.Conf().ListenPort, side)
 	p.beat("p", "G", "T")
 	q := connect(t, b)
 	q.beat("q", "G", "T")
@@ -348,7 +348,7 @@ func TestBrokerConfig(t *testing.T) {
 	} {
 		require.Contains(t, p.refused(update(tc.text), tc.code), tc.want, tc.text)
 	}
-	require.True(t, b.node.Conf().AutoCreateTopic)
+	require.True(t, b.env.Conf().AutoCreateTopic)
 	require.Contains(t, string(p.ask(update("timerPrecisionMs=100"), nil).Remark), "timerPrecisionMs: has no effect here")
 	require.Empty(t, heard)
 
@@ -356,7 +356,7 @@ func TestBrokerConfig(t *testing.T) {
 	fsys.Add(vfstest.Rule{Op: vfs.OpWrite, Match: "*broker.conf*", Err: os.ErrPermission})
 	remark := string(p.ask(update("fileReservedTime=12"), nil).Remark)
 	require.Contains(t, remark, "changed until the broker stops: "+file)
-	require.Equal(t, 12*time.Hour, b.node.Conf().FileReservedTime)
+	require.Equal(t, 12*time.Hour, b.env.Conf().FileReservedTime)
 	fsys.Clear()
 	require.Len(t, heard, 1)
 	heard = nil

@@ -254,7 +254,7 @@ func (f *fifth) Handover(context.Context) error {
 func startFifth(t *testing.T, h *hub, id string, more ...string) (*Broker, *fifth) {
 	t.Helper()
 	b := startBroker(t, Options{Settings: settings(t, path.Join(t.TempDir(), id), more...), Open: h.open(id)})
-	return b, b.node.Store.(*fifth)
+	return b, b.store.Backend.(*fifth)
 }
 
 // formerLeader starts node 1, which stores the bodies in queue 0 of topic T while it leads, and then follows node 2.
@@ -275,7 +275,7 @@ func formerLeader(t *testing.T, h *hub, bodies []string, more ...string) (*Broke
 
 func awaitRole(t *testing.T, b *Broker, leads bool) {
 	t.Helper()
-	require.Eventually(t, func() bool { return b.node.Leads() == leads }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return b.lead.Leads() == leads }, eventually, time.Millisecond)
 }
 
 // Proves that a broker answers a send when the log says so and not before, and tells why it is late.
@@ -368,7 +368,7 @@ func TestFollowerKeepsOffsets(t *testing.T) {
 	}
 
 	h.elect("", "") // there is no leader
-	require.Eventually(t, func() bool { return !b.node.LeaderAnswers() }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return !b.lead.Follows() }, eventually, time.Millisecond)
 	got := p.pull("G", "T", 0, 4000, "*", 50*time.Millisecond)
 	require.Equal(t, protocol.ResponsePullNotFound, got.code)
 	require.EqualValues(t, 4000, got.header.NextBeginOffset)
@@ -453,7 +453,7 @@ func TestFifthModeReplicatesTables(t *testing.T) {
 	h.failSaves(nil)
 	written := func() (records []int64) {
 		for queue := range int32(2) {
-			_, high, _ := b.node.Store.QueueRange(tablelog.Topic, queue)
+			_, high, _ := b.store.QueueRange(tablelog.Topic, queue)
 			records = append(records, high)
 		}
 		return records
@@ -461,7 +461,7 @@ func TestFifthModeReplicatesTables(t *testing.T) {
 	before := written()
 	awaitRole(t, a, false)
 	awaitRole(t, b, true)
-	require.Equal(t, b.node.Role().Epoch, b.Topics.DataVersion().StateVersion)
+	require.Equal(t, b.lead.Role().Epoch, b.Topics.DataVersion().StateVersion)
 	require.Eventually(t, func() bool { return a.Topics.Get("U") == nil }, eventually, time.Millisecond, "it was refused")
 	require.NoError(t, b.saveTables())
 	require.Equal(t, before, written(), "what the log has is not written again")
@@ -485,7 +485,7 @@ func TestFifthModeRegisters(t *testing.T) {
 	is := func(id int64) func() bool {
 		return func() bool {
 			got, epoch := registered()
-			return got == id && epoch == b.node.Role().Epoch
+			return got == id && epoch == b.lead.Role().Epoch
 		}
 	}
 	require.Eventually(t, is(4), eventually, time.Millisecond)

@@ -96,7 +96,7 @@ func (s *replicaSet) replaceDisk(i int) *Broker {
 
 func (s *replicaSet) leader() (i int) {
 	until(s.t, "a node leads", func() bool {
-		i = slices.IndexFunc(s.nodes, func(b *Broker) bool { return b != nil && b.node.Writes() })
+		i = slices.IndexFunc(s.nodes, func(b *Broker) bool { return b != nil && b.lead.Writes() })
 		return i >= 0
 	})
 	return i
@@ -114,7 +114,7 @@ func (s *replicaSet) root() *peer {
 func (s *replicaSet) settle() {
 	s.t.Helper()
 	lead := s.nodes[s.leader()]
-	end := lead.node.Store.Max()
+	end := lead.store.Max()
 	require.EventuallyWithT(s.t, func(c *assert.CollectT) {
 		for i, b := range s.nodes {
 			if b == nil {
@@ -122,7 +122,7 @@ func (s *replicaSet) settle() {
 			}
 			require.Empty(c, b.Ready(), "node %d", i)
 			require.NotContains(c, strings.Join(b.Notes(), " "), "formerNodeCredentials")
-			require.GreaterOrEqual(c, b.node.Store.Dispatched(), end)
+			require.GreaterOrEqual(c, b.store.Dispatched(), end)
 			require.True(c, bytes.Equal(lead.Users.Encode(), b.Users.Encode()), "users of node %d", i)
 		}
 	}, eventually, 5*time.Millisecond)
@@ -143,14 +143,14 @@ func (s *replicaSet) changeLeader(i int) {
 	if s.raft {
 		until(s.t, "the lead is handed over", func() bool {
 			at := s.leader()
-			_ = s.nodes[at].node.Can.Group.Transfer(s.t.Context(), fmt.Sprint("n", i))
+			_ = s.nodes[at].lead.Can.Group.Transfer(s.t.Context(), fmt.Sprint("n", i))
 			return at == i
 		})
 	} else if old := s.leader(); old != i {
 		s.stop(old)
 		connectAs(s.t, s.nodes[i], "root", "r").ask(request(protocol.RequestPromoteReplica, "acceptLoss", "true"), nil)
 		s.keys[i] = append(s.keys[i], "brokerRole=SYNC_MASTER", "brokerId=0", "haMasterAddress=")
-		s.start(old, "brokerRole=SLAVE", fmt.Sprint("brokerId=", 1+s.nodes[i].node.Conf().BrokerID), fmt.Sprint("haMasterAddress=127.0.0.1:", s.nodes[i].node.Conf().HAListenPort))
+		s.start(old, "brokerRole=SLAVE", fmt.Sprint("brokerId=", 1+s.nodes[i].env.Conf().BrokerID), fmt.Sprint("haMasterAddress=127.0.0.1:", s.nodes[i].env.Conf().HAListenPort))
 	}
 	s.settle()
 }

@@ -99,13 +99,13 @@ func TestRetiredOnAllMembers(t *testing.T) {
 	first, _ := startFifth(t, h, "1")
 	second, _ := startFifth(t, h, "2")
 	h.elect("1", "127.0.0.1:1")
-	until(t, "the first leads", first.node.Writes)
+	until(t, "the first leads", first.lead.Writes)
 	connect(t, first).ask(request(protocol.RequestWipeWritePermOfBroker, "brokerName", "broker-a", retire.ExtRetired, "true"), nil)
 	require.Error(t, connect(t, second).call(request(protocol.RequestGetPendingMessages)).Err())
 
 	until(t, "the follower has the state", second.meta.Topics.Retired)
 	h.elect("2", "127.0.0.1:1")
-	until(t, "the second leads", second.node.Writes)
+	until(t, "the second leads", second.lead.Writes)
 	require.Len(t, second.meta.Conditions(), 1)
 
 	connect(t, second).ask(request(protocol.RequestAddWritePermOfBroker, "brokerName", "broker-a"), nil)

@@ -182,11 +182,11 @@ func TestDelayLevels(t *testing.T) {
 	require.Len(t, got2.records, 2, "nothing is delivered twice")
 
 	// Only a master delivers.
-	b.SetRole(false)
+	b.lead.Term().Suspend()
 	p.send("T", 3, "waits", "DELAY", "1")
 	p.await(message.TopicSchedule, 0, 2)
 	require.Equal(t, protocol.ResponsePullNotFound, p.pull("tool", "T", 3, 0, "*", 1500*time.Millisecond).code)
-	b.SetRole(true)
+	b.lead.Term().Resume()
 	require.Equal(t, "waits", string(p.await("T", 3, 0).Body))
 }
 

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/addon/txn/transaction"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/names"
-	"rmq/broker/internal/core/node"
 	"rmq/internal/wire/withheld"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -209,10 +209,10 @@ func TestRetriesInNamespace(t *testing.T) {
 	outside.ask(aboutSent(t, sent, protocol.RequestConsumerSendMsgBack, "group", "ns%G", "delayLevel", "-1"), nil)
 
 	const dead = "%DLQ%ns%G"
-	earlier := node.Draft{Message: message.Message{Topic: dead, Body: []byte("of an earlier release")}}
-	earlier.BornHost, earlier.StoreHost = root.b.node.StoreHost, root.b.node.StoreHost
+	earlier := msgstore.Draft{Message: message.Message{Topic: dead, Body: []byte("of an earlier release")}}
+	earlier.BornHost, earlier.StoreHost = root.b.env.StoreHost, root.b.env.StoreHost
 	earlier.Replace(names.PropRetryTopic, "A")
-	require.Nil(t, root.b.node.StoreInternal(&earlier))
+	require.Nil(t, root.b.store.StoreInternal(&earlier))
 	root.dispatched()
 	require.Equal(t, []string{"inside", "resent", "of another broker", "of an earlier release"},
 		shop.pull(names.ToolsGroup, dead, 0, 0, "*", 0).bodies())

@@ -3,30 +3,16 @@ package broker
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/lead"
 	"rmq/internal/base/run"
-	"rmq/replication"
 )
 
-// duty is what a node does of the work that only a master does.
-type duty int
-
-const (
-	offDuty  duty = iota
-	onDuty        // it is the master
-	yielding      // it is the master, and has suspended that work to hand the lead over
-)
-
-// duties is the role as the features have it.
-type duties struct {
-	applied replication.Status // the last status that applyRoles has applied
+// roles is the state of the goroutine that applies changes of the role.
+type roles struct {
+	applied lead.Role // the last that applyRoles has completed
 	trouble run.Seldom
-
-	mu   sync.Mutex // held while the features start or stop their work
-	duty duty
 }
 
 // runRoles applies the events of the log until ctx ends.
@@ -35,7 +21,7 @@ func (b *Broker) runRoles(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-b.node.RoleNews():
+		case <-b.lead.News():
 			b.applyRoles()
 		}
 	}
@@ -44,57 +30,68 @@ func (b *Broker) runRoles(ctx context.Context) error {
 // applyRoles applies the events since the last call, and skips those that newer ones have replaced. Calls do not
 // overlap.
 func (b *Broker) applyRoles() {
-	// Apply tables before the role, because a new leader gets requests for its topics at once. The status is read first,
+	// Apply tables before the role, because a new leader gets requests for its topics at once. The role is read first,
 	// so the documents are no older than it. They come before the tables in the log, which are from later leaders.
-	st := b.node.NextRole()
-	leads := st.Role == replication.Leader
+	r := b.lead.NextRole()
 	b.tables.ApplyDocuments()
 	defer b.reconfig.Admit()
 
-	if leads && !b.node.Leads() && !b.inherit() {
+	if !r.IsLeader() {
+		b.follow()
+	} else if !b.catchUp() {
 		return
 	}
-	if !b.node.Writes() {
-		if leads && !b.awaitLog() {
-			// Serve clients meanwhile, and try again. The other work of a leader begins once this node can read what
-			// its predecessor has done.
-			b.beginToLead(node.Leading)
-			b.node.WakeRoles()
-			return
-		}
-		if !b.tables.Follow() && leads {
-			b.beginToLead(node.Leading) // as above; follow has arranged the next attempt
-			return
-		}
-	}
-	if !leads {
-		b.clients.Follow()
-		if !b.node.Writes() {
-			b.node.SetStage(node.Following) // it may have served clients without getting further
-		}
-	}
-
-	last := b.duties.applied
-	sameLeader := last.Epoch == st.Epoch && last.Leader == st.Leader && last.Client == st.Client
-	if last.Role == st.Role && sameLeader {
+	if r.Same(b.roles.applied) {
 		return
 	}
-	b.duties.applied = st
-	b.SetRole(leads)
-	if leads {
-		b.takeOver(st)
-	} else if b.node.SetStage(node.Following) == node.Writing {
-		b.resign(st)
+	b.roles.applied = r
+	if r.IsLeader() {
+		b.takeOver(r)
+	} else {
+		b.resign()
 	}
 	for _, f := range b.features {
-		f.RoleChanged(st)
+		f.RoleChanged(r)
 	}
-	b.node.Log.Info("role",
-		"mode", st.Mode, "role", st.Role, "epoch", st.Epoch,
-		"leader", st.Leader, "leaderAddr", st.Client, "why", st.Why)
+	b.env.Log.Info("role",
+		"mode", r.Mode.Name, "role", r.Name(), "epoch", r.Epoch,
+		"leader", r.Leader, "leaderAddr", r.LeaderAddr, "why", r.Why)
 
 	// Register last, because clients come as soon as the name servers route to this node.
 	b.register.Registrar.Reregister()
+}
+
+// follow applies the metadata that the leader has written since the last call.
+func (b *Broker) follow() {
+	// A node that still writes has changes of its own, which resign must drop first.
+	writes := b.lead.Writes()
+	if !writes {
+		b.tables.Follow()
+	}
+	b.clients.Follow()
+	if !writes {
+		b.lead.Follow() // it may have served clients without getting further
+	}
+}
+
+// catchUp reads what earlier leaders have written, and reports whether this node may take over. If not, another call
+// of applyRoles is arranged.
+func (b *Broker) catchUp() bool {
+	if !b.lead.Leads() && !b.inherit() {
+		return false
+	}
+	// The other work of a leader begins once this node can read what its predecessor has done. It serves clients meanwhile.
+	switch {
+	case b.lead.Writes():
+	case !b.awaitLog():
+		b.beginToLead(b.lead.Serve)
+		b.lead.Wake()
+		return false
+	case !b.tables.Follow(): // it has arranged the next attempt
+		b.beginToLead(b.lead.Serve)
+		return false
+	}
+	return true
 }
 
 // inheritRetry is the time between two attempts of inherit.
@@ -107,19 +104,19 @@ func (b *Broker) inherit() bool {
 	if err == nil {
 		return true
 	}
-	if b.duties.trouble.Due("inherit") {
-		b.node.Log.Warn("cannot replicate consumer bounds, trying again: until then this node does not lead", "err", err)
+	if b.roles.trouble.Due("inherit") {
+		b.env.Log.Warn("cannot replicate consumer bounds, trying again: until then this node does not lead", "err", err)
 	}
-	time.AfterFunc(inheritRetry, b.node.WakeRoles)
+	time.AfterFunc(inheritRetry, b.lead.Wake)
 	return false
 }
 
 // beginToLead starts to serve clients as the leader.
-func (b *Broker) beginToLead(s node.Stage) {
-	if !b.node.Leads() {
+func (b *Broker) beginToLead(enterStage func() (followed bool)) {
+	if !b.lead.Leads() {
 		b.clients.ApplyBounds()
 	}
-	if b.node.SetStage(s) == node.Following {
+	if enterStage() {
 		b.clients.KeepLocalOffsets()
 	}
 }
@@ -130,24 +127,25 @@ func (b *Broker) beginToLead(s node.Stage) {
 func (b *Broker) awaitLog() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	end := b.node.Store.Max()
+	end := b.store.Max()
 	// Readers already see all that an elected leader has received.
-	if !b.node.Mode().Consensus() {
-		end = b.node.Store.Status().Written
+	if !b.lead.Mode().Consensus() {
+		end = b.lead.Written()
 	}
-	return b.node.Store.WaitDispatchedPos(ctx, end) == nil
+	return b.store.WaitDispatchedPos(ctx, end) == nil
 }
 
 // takeOver makes this node a leader that changes metadata.
-func (b *Broker) takeOver(st replication.Status) {
+func (b *Broker) takeOver(r lead.Role) {
+	term := b.lead.Begin(r)
 	for _, f := range b.features {
-		f.TakeOver(st)
+		f.Lead(term)
 	}
 	b.tables.TakeOver()
-	b.beginToLead(node.Writing)
+	b.beginToLead(b.lead.Write)
 	b.reconfig.Admit()
 
-	b.node.Tasks.TryGo("write tables", func(context.Context) error {
+	b.env.Tasks.TryGo("write tables", func(context.Context) error {
 		_ = b.saveTables() // a failure is logged, and the save is repeated
 		// This node may have started from its files, past records that a new replica would miss.
 		_ = b.tables.Verify() // CheckCopies repeats it
@@ -156,72 +154,42 @@ func (b *Broker) takeOver(st replication.Status) {
 }
 
 // resign is called when this node stops leading. It drops the changes that are not written: their callers got an error.
-func (b *Broker) resign(st replication.Status) {
-	for _, f := range b.features {
-		f.Resign(st)
+func (b *Broker) resign() {
+	// The duties stop while this node still counts as the leader, because they may save their progress on the way out.
+	term := b.lead.Term()
+	term.End()
+	if wrote := b.lead.Follow(); !wrote {
+		return
 	}
+	term.Resign()
 	b.tables.Forget()
 	b.tables.Follow()
-}
-
-// SetRole makes this node the master of its broker name, or not: it starts or stops the work that only a master does.
-func (b *Broker) SetRole(master bool) {
-	b.duties.mu.Lock()
-	defer b.duties.mu.Unlock()
-	if master {
-		b.assign(onDuty)
-	} else {
-		b.assign(offDuty)
-	}
-}
-
-// deliveryWait bounds how long a leader that stops its work waits for the deliveries under way.
-const deliveryWait = 10 * time.Second
-
-// assign starts or stops the work that only a master does. Called with duties.mu held.
-func (b *Broker) assign(d duty) {
-	// A leader whose heartbeats arrive keeps the lead, so its appends may wait for ever.
-	if log := b.node.Can.Abdicator; log != nil && d != onDuty {
-		defer time.AfterFunc(deliveryWait, log.Abdicate).Stop()
-	}
-	b.duties.duty = d
-	for _, f := range b.features {
-		f.SetMaster(d == onDuty)
-	}
-}
-
-// reassign is assign for a node that still has the duty from.
-func (b *Broker) reassign(from, to duty) {
-	b.duties.mu.Lock()
-	defer b.duties.mu.Unlock()
-	if b.duties.duty == from {
-		b.assign(to)
-	}
 }
 
 // yield gives the lead to another node by calling handover. It first stops delivering and saves the progress of the
 // deliveries; otherwise the next leader would repeat them. If handover fails, the deliveries resume.
 func (b *Broker) yield(handover func() error) error {
 	select {
-	case <-b.node.Loaded:
+	case <-b.env.Loaded:
 	default:
 		return handover() // a member can be elected during its start, before it has anything to save
 	}
-	b.reassign(onDuty, yielding)
+	term := b.lead.Term()
+	term.Suspend()
 
 	// A failed save does not stop the handover: at worst a message is delivered twice.
 	_ = errors.Join(b.saveProgress(), b.saveTables())
 
 	err := handover()
 	if err != nil {
-		b.reassign(yielding, onDuty) // unless another role has come since
+		term.Resume()
 	}
 	return err
 }
 
 // yieldHolding is yield for the log, which calls it when a successor is ready. Sends wait for that node.
 func (b *Broker) yieldHolding(handover func() error) error {
-	if !b.node.Serving.Load() {
+	if !b.env.Serving.Load() {
 		return b.yield(handover)
 	}
 	return b.yield(func() error {
@@ -229,7 +197,7 @@ func (b *Broker) yieldHolding(handover func() error) error {
 		b.holdSends()
 		err := handover()
 		if err != nil || b.logLeads() {
-			b.node.ResumeSends()
+			b.lead.ResumeSends()
 		}
 		return err
 	})
@@ -237,22 +205,18 @@ func (b *Broker) yieldHolding(handover func() error) error {
 
 // logLeads reports whether the log takes appends. The features learn of a change a moment later.
 func (b *Broker) logLeads() bool {
-	return b.node.Store.Status().Role == replication.Leader
+	return b.lead.LogRole().IsLeader()
 }
 
 // holdSends makes new sends and pops wait for the next leader, and gives those that were accepted a moment to be stored.
 func (b *Broker) holdSends() {
 	const patience = 100 * time.Millisecond
-	b.node.HoldSends()
+	b.lead.HoldSends()
 	end := time.Now().Add(patience)
-	for (b.produce.Storing() || b.receive.Popping()) && time.Now().Before(end) {
+	for (b.produce.Storing() || b.receive != nil && b.receive.Popping()) && time.Now().Before(end) {
 		time.Sleep(time.Millisecond)
 	}
 }
 
-// IsMaster reports whether this node leads.
-func (b *Broker) IsMaster() bool {
-	b.duties.mu.Lock()
-	defer b.duties.mu.Unlock()
-	return b.duties.duty != offDuty
-}
+// IsMaster reports whether this node has taken up the work of a leader.
+func (b *Broker) IsMaster() bool { return b.lead.Term() != nil }

@@ -41,18 +41,18 @@ func TestScrub(t *testing.T) {
 	s := settings(t, dir, "scrubEnable=false", "scrubBytesPerSecond=1G")
 	b := startBroker(t, Options{Settings: s})
 	slave := startBroker(t, Options{Settings: settings(t, t.TempDir(), "brokerRole=SLAVE", "brokerId=1",
-		"haMasterAddress="+b.node.Conf().Address("127.0.0.1", b.node.Conf().HAListenPort))})
+		"haMasterAddress="+b.env.Conf().Address("127.0.0.1", b.env.Conf().HAListenPort))})
 	p := connect(t, b)
 	for _, body := range []string{"zero", "one", "two"} {
 		p.send("T", 0, "plain "+body)
 	}
 	p.send("U", 0, strings.Repeat("x", 10_000))
-	require.Eventually(t, func() bool { return slave.node.Store.Max() >= b.node.Store.Max() }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return slave.store.Max() >= b.store.Max() }, eventually, time.Millisecond)
 	require.NoError(t, stopBroker(b))
 
 	b = startBroker(t, Options{Settings: s})
 	p = connect(t, b)
-	attached := func() bool { return len(b.node.Store.Status().Peers) == 1 }
+	attached := func() bool { return len(b.lead.Peers()) == 1 }
 	require.Eventually(t, attached, eventually, time.Millisecond) // which saves the epoch file
 	spoil(t, dir, "plain one")
 	require.NoError(t, os.Remove(filepath.Join(dir, "rmq", "epochs")))

@@ -46,16 +46,15 @@ func TestWrappedStore(t *testing.T) {
 			o.Settings = settings(t, "/store", "flushDiskType=ASYNC_FLUSH",
 				"flushIntervalCommitLog=3600000", "flushCommitLogThoroughInterval=3600000")
 			b := startBroker(t, o)
-			require.IsType(t, opaque{}, b.node.Store)
-			require.Equal(t, o.Wrap != nil, b.node.Can.Promoter != nil, "a configured log can be promoted")
+			require.IsType(t, opaque{}, b.store.Backend)
+			require.Equal(t, o.Wrap != nil, b.lead.Can.Promoter != nil, "a configured log can be promoted")
 
 			p := connect(t, b)
 			p.send("T", 0, "a")
 			p.dispatched()
-			sent := b.node.Store.Max()
+			sent := b.store.Max()
 			p.require(p.call(topicRequest("Confirmed")), protocol.ResponseSuccess)
-			require.Greater(t, b.node.Store.Stats().Flushed, sent)
-			require.NotNil(t, b.node.Can.Holder)
+			require.Greater(t, b.store.Stats().Flushed, sent)
 		})
 	}
 }

@@ -86,7 +86,7 @@ func TestSendChecks(t *testing.T) {
 func TestRefused(t *testing.T) {
 	b, p := startSmall(t, "timerWheelEnable=false")
 	p.send("T", 0, "x")
-	end := b.node.Store.Max()
+	end := b.store.Max()
 	transaction := func(flag string) *protocol.Command { return with(sendRequest("T", 0, "x"), "f", flag) }
 	for name, c := range map[string]struct {
 		req  *protocol.Command
@@ -114,9 +114,9 @@ func TestRefused(t *testing.T) {
 	p.send("U", 0, "behind the one-way request")
 	require.Equal(t, unknown+1, b.mux.Unknown.Load())
 	p.dispatched()
-	_, high, _ := b.node.Store.QueueRange("T", 0)
+	_, high, _ := b.store.QueueRange("T", 0)
 	require.Equal(t, int64(1), high)
-	require.Less(t, end, b.node.Store.Max())
+	require.Less(t, end, b.store.Max())
 	// A consumer's retry of what was once half a message is an ordinary one.
 	p.require(p.call(with(sendRequest("T", 0, "x", "TRAN_MSG", "true", "DELAY", "1"), "j", "1")), protocol.ResponseSuccess)
 }
@@ -256,7 +256,7 @@ func TestPoison(t *testing.T) {
 	const size = 64 << 10
 	done := make(chan error, 1)
 	require.NoError(t, p.conn.Start(sendCall(sendRequest("T", 0, strings.Repeat("x", size)), done)))
-	require.Eventually(t, func() bool { return b.node.Store.Stats().RecordBytes > size }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return b.store.Stats().RecordBytes > size }, eventually, time.Millisecond)
 	gate.Open()
 	var rejected *protocol.RemoteError
 	require.ErrorAs(t, <-done, &rejected)

@@ -35,7 +35,7 @@ func TestBurstToNewTopic(t *testing.T) {
 		require.Empty(t, <-answers)
 	}
 	p.dispatched()
-	_, high, _ := b.node.Store.QueueRange("New", 0)
+	_, high, _ := b.store.QueueRange("New", 0)
 	require.EqualValues(t, n, high)
 }
 

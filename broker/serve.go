@@ -33,7 +33,7 @@ func (b *Broker) Serve(c *remoting.Conn, req *protocol.Command) {
 		return
 	}
 
-	conf := b.node.Conf()
+	conf := b.env.Conf()
 	if no := b.deniesAddress(cs, conf, req); no != nil {
 		b.deny(cs, req, no)
 		return
@@ -95,7 +95,7 @@ func (b *Broker) checkSuspended(cs *rpc.Conn, r *rpc.Route, req *protocol.Comman
 
 // denies checks a request of tools or other nodes while authentication is off. It returns nil if the request may pass.
 func (b *Broker) denies(cs *rpc.Conn, right *acl.Right, req *protocol.Command) *acl.Refusal {
-	c := b.node.Conf()
+	c := b.env.Conf()
 	if c.Authentication {
 		return nil
 	}
@@ -114,14 +114,14 @@ func (b *Broker) denies(cs *rpc.Conn, right *acl.Right, req *protocol.Command) *
 // of 4.x do not sign their requests.
 func (b *Broker) asStockSlave(cs *rpc.Conn, req *protocol.Command) bool {
 	from := cs.User.From
-	return slave.AsksForTable(req) && from != acl.Hidden && b.node.TLS.ApacheAt(from)
+	return slave.AsksForTable(req) && from != acl.Hidden && b.env.TLS.ApacheAt(from)
 }
 
 // deny refuses a request whose sender may not send it.
 func (b *Broker) deny(cs *rpc.Conn, req *protocol.Command, no *acl.Refusal) {
 	b.denied.Add(1)
 	if b.denials.Due(cs.Peer.Addr().String() + no.Remark) {
-		b.node.Log.Warn("access denied",
+		b.env.Log.Warn("access denied",
 			"request", protocol.RequestCode(req.Code), "peer", cs.Peer, "why", no.Why)
 	}
 	rpc.Reply(cs.Wire, req, reject.New(protocol.ResponseNoPermission, no.Remark))
@@ -141,7 +141,7 @@ func (b *Broker) Closed(c *remoting.Conn, err error) {
 	for _, f := range b.features {
 		f.Disconnect(cs)
 	}
-	b.node.Log.Debug("connection closed", "peer", cs.Peer, "cause", err)
+	b.env.Log.Debug("connection closed", "peer", cs.Peer, "cause", err)
 }
 
 // sweepPeriod is the time between two checks of the deadlines.

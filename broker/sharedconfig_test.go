@@ -17,14 +17,14 @@ import (
 
 // meet tells the leader of a hub where clients reach the other members; those without a broker are away.
 func meet(lead *Broker, others map[string]*Broker) {
-	f := lead.node.Store.(*fifth)
+	f := lead.store.Backend.(*fifth)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.st.Peers = nil
 	for id, b := range others {
 		p := replication.Peer{ID: id, Quiet: -1}
 		if b != nil {
-			p = replication.Peer{ID: id, Client: b.node.Advertised(), InSync: true}
+			p = replication.Peer{ID: id, Client: b.env.Advertised(), InSync: true}
 		}
 		f.st.Peers = append(f.st.Peers, p)
 	}
@@ -46,13 +46,13 @@ func TestGroupChangesTogether(t *testing.T) {
 	l, f := connect(t, lead), connect(t, follow)
 
 	require.Contains(t, l.change("writeForwardingEnable=false\nfileReservedTime=48\n"), "2 of 3 members of the group have changed; n2 does not respond, and changes when it is back")
-	require.False(t, follow.node.Conf().WriteForwarding)
+	require.False(t, follow.env.Conf().WriteForwarding)
 	require.Contains(t, f.change("fileReservedTime=36\n"), "2 of 3 members")
-	require.Equal(t, 36*time.Hour, lead.node.Conf().FileReservedTime)
-	require.Equal(t, 36*time.Hour, follow.node.Conf().FileReservedTime)
+	require.Equal(t, 36*time.Hour, lead.env.Conf().FileReservedTime)
+	require.Equal(t, 36*time.Hour, follow.env.Conf().FileReservedTime)
 	f.change("sendMessageThreadPoolNums=77\n")
-	require.Equal(t, 77, follow.node.Conf().SendThreads)
-	require.NotEqual(t, 77, lead.node.Conf().SendThreads, "machines differ")
+	require.Equal(t, 77, follow.env.Conf().SendThreads)
+	require.NotEqual(t, 77, lead.env.Conf().SendThreads, "machines differ")
 
 	dir := path.Join(t.TempDir(), "n2")
 	member := func(more ...string) *Broker {
@@ -64,19 +64,19 @@ func TestGroupChangesTogether(t *testing.T) {
 	}
 	late := member()
 	require.Eventually(t, func() bool {
-		return late.node.Conf().FileReservedTime == 36*time.Hour && !late.node.Conf().WriteForwarding
+		return late.env.Conf().FileReservedTime == 36*time.Hour && !late.env.Conf().WriteForwarding
 	}, eventually, time.Millisecond)
 	require.NoError(t, stopBroker(late))
 
 	late = member() // it knows by itself
-	require.Equal(t, 36*time.Hour, late.node.Conf().FileReservedTime)
-	require.Equal(t, reconfig.OfGroup, late.node.Settings.Load().Origin("fileReservedTime"))
+	require.Equal(t, 36*time.Hour, late.env.Conf().FileReservedTime)
+	require.Equal(t, reconfig.OfGroup, late.env.Settings.Load().Origin("fileReservedTime"))
 	again, _, err := LoadConfig(LoadOptions{Flags: []config.Setting{{Key: "fileReservedTime", Value: "72"}, {Key: "storePathRootDir", Value: dir}}})
 	require.NoError(t, err)
 	require.Equal(t, 36*time.Hour, late.reconfig.WithShared(again).Get().FileReservedTime, "read again, it says what it said before the change")
 	require.NoError(t, stopBroker(late))
 	late = member("fileReservedTime=20")
-	require.Equal(t, 20*time.Hour, late.node.Conf().FileReservedTime, "an operator has set it since")
+	require.Equal(t, 20*time.Hour, late.env.Conf().FileReservedTime, "an operator has set it since")
 	require.NoError(t, stopBroker(late))
 }
 
@@ -92,13 +92,13 @@ func TestMembersThatDiffer(t *testing.T) {
 		return strings.Join(b.Notes(), "\n")
 	}
 	for b, text := range map[*Broker]string{
-		lead:   "slaveTimeout is 30000 here and 4000 at n1 at " + follow.node.Advertised(),
+		lead:   "slaveTimeout is 30000 here and 4000 at n1 at " + follow.env.Advertised(),
 		follow: "slaveTimeout is 4000 here and 30000 at n0",
 	} {
 		// The node's own comparison withdraws a difference that it sees for the first time.
 		require.EventuallyWithT(t, func(c *assert.CollectT) {
 			require.Contains(c, notes(b), text)
-			require.Contains(c, notes(b), "mqadmin updateBrokerConfig -b "+b.node.Advertised()+" -k slaveTimeout")
+			require.Contains(c, notes(b), "mqadmin updateBrokerConfig -b "+b.env.Advertised()+" -k slaveTimeout")
 			require.Regexp(c, `\nrmq_config_differences{[^}]*} 1\n`, scraped(b))
 		}, eventually, time.Millisecond)
 		require.Empty(t, b.Ready())

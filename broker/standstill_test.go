@@ -30,7 +30,7 @@ func TestDiskStandsStill(t *testing.T) {
 
 	fsys.Add(vfstest.Rule{Op: vfs.OpTouch, Stall: disk})
 	require.Eventually(t, func() bool { return len(b.Ready()) > 0 }, eventually, 10*time.Millisecond)
-	file := b.node.Conf().StorePathCommitLog
+	file := b.env.Conf().StorePathCommitLog
 	require.Contains(t, strings.Join(b.Ready(), "\n"), file+" has not returned since")
 	require.Contains(t, p.require(p.call(sendRequest("T", 0, "refused")), protocol.ResponseServiceNotAvailable), file)
 	require.Empty(t, b.Alive())
@@ -56,18 +56,18 @@ func TestStandstillOfLeader(t *testing.T) {
 	awaitRole(t, b, true)
 	p := connect(t, b)
 	answers := make(chan *protocol.Command, 1)
-	begin := b.node.Store.Stats().Appended
+	begin := b.store.Stats().Appended
 	require.NoError(t, p.conn.Start(&remoting.Call{Request: sendRequest("T", 0, "taken"), Timeout: time.Minute, Done: func(c *remoting.Call) {
 		if c.Err == nil {
 			answers <- c.Response.Clone()
 		}
 	}}))
-	require.Eventually(t, func() bool { return b.node.Store.Stats().Appended > begin }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return b.store.Stats().Appended > begin }, eventually, time.Millisecond)
 	fsys.Add(vfstest.Rule{Op: vfs.OpTouch, Stall: disk})
 	remark := p.require(<-answers, protocol.ResponseServiceNotAvailable)
 	require.Contains(t, remark, reject.UnknownOutcome)
 	require.Contains(t, remark, "has not returned since")
-	b.node.Store.(*fifth).acked.Advance(1 << 60) // a broker that stops waits for its last records
+	b.store.Backend.(*fifth).acked.Advance(1 << 60) // a broker that stops waits for its last records
 }
 
 // Proves that a master reports a disk that hangs while it saves the arrival of a slave.
@@ -81,7 +81,7 @@ func TestHealthWhileEpochFileHangs(t *testing.T) {
 	fsys.Add(vfstest.Rule{Op: vfs.OpWrite, Match: "*/epochs*", Stall: disk})
 	startBroker(t, Options{Settings: settings(t, t.TempDir(), keys[1]...)})
 
-	until(t, "the save hangs", func() bool { return b.node.Standstill() != nil })
+	until(t, "the save hangs", func() bool { return b.store.Standstill() != nil })
 	awaitCondition(t, b, health.DiskStalled)
 	p := connect(t, b)
 	p.ask(request(protocol.RequestGetBrokerRuntimeInfo), nil)

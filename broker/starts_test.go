@@ -92,10 +92,10 @@ func TestStarts(t *testing.T) {
 
 			require.NoError(t, b.saveTables())
 			slave := startBroker(t, Options{FS: vfstest.NewHeap(), Settings: settings(t, "/store", allOld, "brokerRole=SLAVE", "brokerId=1",
-				"haMasterAddress="+b.node.Conf().Address("127.0.0.1", b.node.Conf().HAListenPort))})
+				"haMasterAddress="+b.env.Conf().Address("127.0.0.1", b.env.Conf().HAListenPort))})
 			until(t, "the slave has it all", func() bool {
 				topic := slave.Topics.Get("T")
-				return slave.node.Store.Dispatched() >= b.node.Store.Max() && slave.Offsets.Begun("G", "T") && topic != nil && topic.ReadQueueNums == 3
+				return slave.store.Dispatched() >= b.store.Max() && slave.Offsets.Begun("G", "T") && topic != nil && topic.ReadQueueNums == 3
 			})
 			check(connect(t, slave))
 
@@ -147,7 +147,7 @@ func TestAddedBroker(t *testing.T) {
 	_, a := startSmall(t, keys...)
 	_, b := startSmall(t, append(keys, "brokerName=broker-b")...)
 	afterLastMessage := func(p *peer) {
-		last := p.b.node.Store.Stats().LastStoreTime
+		last := p.b.store.Stats().LastStoreTime
 		until(t, "it is older than a slow response", func() bool { return time.Now().UnixMilli() > last+500 })
 	}
 	a.fillQueues(0, 1)
@@ -157,7 +157,7 @@ func TestAddedBroker(t *testing.T) {
 
 	b.fillQueues(0, 2)
 	until(t, "the topic has two brokers", func() bool {
-		route, err := b.b.node.AskRoute(t.Context(), "T")
+		route, err := b.b.env.AskRoute(t.Context(), "T")
 		return err == nil && len(route.BrokerDatas) == 2
 	})
 	b.beat("c", "G", "T")

@@ -10,7 +10,6 @@ import (
 	"rmq/broker/internal/core/reject"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
-	"rmq/replication"
 )
 
 // Shutdown stops the broker: it unregisters from the name servers, ends held pulls and timers, serves the requests
@@ -25,16 +24,16 @@ func (b *Broker) Shutdown(ctx context.Context) error {
 
 // shutdown also cleans up after a failed start, so any part of the broker may be missing.
 func (b *Broker) shutdown(ctx context.Context) error {
-	if b.node.Tasks == nil {
+	if b.env.Tasks == nil {
 		return nil
 	}
 
 	// A node that leads after a drain has no successor to wait for.
-	b.node.BeginStop()
-	if !b.node.Draining.Load() {
+	b.lead.BeginStop()
+	if !b.env.Draining.Load() {
 		b.handover(ctx)
 	}
-	served := b.node.Serving.Swap(false)
+	served := b.env.Serving.Swap(false)
 	b.storage.AwaitScrub()
 	var errs []error
 
@@ -52,9 +51,7 @@ func (b *Broker) shutdown(ctx context.Context) error {
 
 	// Unregister while requests are still answered, so that clients can move.
 	b.withdraw(ctx)
-	if loaded != nil {
-		b.SetRole(false)
-	}
+	b.lead.Term().End()
 	for _, f := range loaded {
 		f.Stop()
 	}
@@ -62,13 +59,13 @@ func (b *Broker) shutdown(ctx context.Context) error {
 	b.endRequests(ctx)
 	if b.mux.Server != nil {
 		if err := b.mux.Server.Shutdown(ctx); err != nil {
-			b.node.Log.Warn("stopping: clients did not read their last responses in time", "err", err)
+			b.env.Log.Warn("stopping: clients did not read their last responses in time", "err", err)
 		}
 		errs = append(errs, b.mux.Server.Close())
 	}
 
-	b.node.Tasks.Cancel()
-	errs = append(errs, b.node.Tasks.Wait())
+	b.env.Tasks.Cancel()
+	errs = append(errs, b.env.Tasks.Wait())
 
 	// No request can change the tables any more. They are saved to the log, so the store closes after them.
 	if loaded != nil {
@@ -77,11 +74,14 @@ func (b *Broker) shutdown(ctx context.Context) error {
 	for _, f := range loaded {
 		errs = append(errs, f.Close())
 	}
-	errs = append(errs, b.node.End())
+	if b.store.Backend != nil {
+		errs = append(errs, b.store.Close())
+	}
+	errs = append(errs, b.env.End())
 
 	err := errors.Join(errs...)
 	if served && err == nil {
-		b.node.Log.Info("broker stopped")
+		b.env.Log.Info("broker stopped")
 	}
 	return err
 }
@@ -92,20 +92,20 @@ const handoverWait = 2 * time.Second
 // handover makes another node lead before this one stops answering, if the log can do that. Refusals then name
 // the new leader.
 func (b *Broker) handover(ctx context.Context) {
-	if !b.node.Serving.Load() || !b.node.Leads() {
+	if !b.env.Serving.Load() || !b.lead.Leads() {
 		return
 	}
-	if b.node.Poison.Load() != nil {
+	if b.store.Poison.Load() != nil {
 		return
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, handoverWait)
 	defer cancel()
 	err := b.yield(func() error {
-		return b.node.Store.Handover(ctx)
+		return b.store.Handover(ctx)
 	})
 	if err != nil {
-		b.node.Log.Warn("no other member took the lead before this one stopped", "err", err)
+		b.env.Log.Warn("no other member took the lead before this one stopped", "err", err)
 	}
 }
 
@@ -126,8 +126,8 @@ func (b *Broker) refuseEnding(c *remoting.Conn, req *protocol.Command) {
 	b.ending.refused.Store(time.Now().UnixMilli())
 	no := reject.New(protocol.ResponseServiceNotAvailable,
 		reject.NotAvailable+"the broker is shutting down, nothing was stored or changed: ask another one")
-	if st := b.node.Role(); st.Role == replication.Follower {
-		no.Leader = st.Client
+	if st := b.lead.Role(); st.IsFollower() {
+		no.Leader = st.LeaderAddr
 		no.Term = st.Epoch
 	}
 	resp := no.Answer(req)
@@ -178,7 +178,7 @@ func (b *Broker) await(ctx context.Context, done func() bool) {
 	for !done() {
 		select {
 		case <-ctx.Done():
-			b.node.Log.Warn("stopping: requests that took too long are dropped", "err", ctx.Err())
+			b.env.Log.Warn("stopping: requests that took too long are dropped", "err", ctx.Err())
 			return
 		case <-time.After(often):
 		}

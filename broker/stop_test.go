@@ -27,7 +27,7 @@ func TestStopRefuses(t *testing.T) {
 		require.NotContains(t, remark, reject.UnknownOutcome)
 	}
 	p.dispatched()
-	_, high, _ := b.node.Store.QueueRange("T", 0)
+	_, high, _ := b.store.QueueRange("T", 0)
 	require.EqualValues(t, 1, high)
 	require.Nil(t, b.Topics.Get("U"))
 }

@@ -55,7 +55,7 @@ func TestStrangersChangeNothing(t *testing.T) {
 		require.Contains(t, far.refused(req, protocol.ResponseNoPermission), "anonymousAdminFrom=192.0.2.7")
 	}
 	require.NotNil(t, b.Topics.Get("T"))
-	require.Equal(t, 6, b.node.Conf().BrokerPermission)
+	require.Equal(t, 6, b.env.Conf().BrokerPermission)
 	require.EqualValues(t, len(changes), b.denied.Load())
 
 	far.send("New", 0, "made by its first message")
@@ -124,7 +124,7 @@ func startFar(t *testing.T, host, other string, more ...string) (*Broker, *labte
 }
 
 func startFarSlave(t *testing.T, master *Broker, more ...string) (*Broker, *labtest.Text) {
-	ha := net.JoinHostPort(masterHost, strconv.Itoa(master.node.Conf().HAListenPort))
+	ha := net.JoinHostPort(masterHost, strconv.Itoa(master.env.Conf().HAListenPort))
 	return startFar(t, slaveHost, masterHost, append(more, "brokerRole=SLAVE", "brokerId=1", "haMasterAddress="+ha)...)
 }
 
@@ -141,7 +141,7 @@ func TestSlaveIsNoAdmin(t *testing.T) {
 		master, _ = startFar(t, masterHost, slaveHost, more...)
 		slave, _ = startFarSlave(t, master, more...)
 		connectFrom(t, master, "127.0.0.1").send("T", 0, "x")
-		require.Eventually(t, func() bool { return slave.Topics.Get("T") != nil && slave.node.LeaderAnswers() }, eventually, time.Millisecond)
+		require.Eventually(t, func() bool { return slave.Topics.Get("T") != nil && slave.lead.Follows() }, eventually, time.Millisecond)
 		return master, slave
 	}
 
@@ -162,7 +162,7 @@ func TestSlaveIsNoAdmin(t *testing.T) {
 	transfer := request(protocol.RequestTransferLeader, "peer", "")
 	connectFrom(t, master, slaveHost).refused(transfer, protocol.ResponseNoPermission)
 	connectFrom(t, master, "127.0.0.1").ask(transfer, nil)
-	require.Eventually(t, master.node.LeaderAnswers, eventually, time.Millisecond)
+	require.Eventually(t, master.lead.Follows, eventually, time.Millisecond)
 
 	master, _ = startPair(`innerClientAuthenticationCredentials={"accessKey":"nodes","secretKey":"s3cret"}`)
 	connectFrom(t, master, slaveHost).ask(deleteT(), nil)
@@ -175,7 +175,7 @@ func TestUsersKeepNewSlavesOut(t *testing.T) {
 	connectFrom(t, master, "127.0.0.1").ask(createUser("admin"), nil)
 	slave, log := startFarSlave(t, master)
 	require.Eventually(t, func() bool { return len(lines(log, "haStockPeers")) > 0 }, eventually, time.Millisecond)
-	require.Zero(t, slave.node.Store.Max())
+	require.Zero(t, slave.store.Max())
 }
 
 // Proves that a broker without a written role does not follow a promoted slave whose host may not change it, and one with a role does.
@@ -186,13 +186,13 @@ func TestPromotedStranger(t *testing.T) {
 		master, _ := startFar(t, masterHost, slaveHost, keys...)
 		slave, _ := startFarSlave(t, master)
 		connectFrom(t, master, "127.0.0.1").send("T", 0, "x")
-		until(t, "the slave has all", func() bool { return slave.node.Store.Max() == master.node.Store.Max() })
+		until(t, "the slave has all", func() bool { return slave.store.Max() == master.store.Max() })
 		require.NoError(t, stopBroker(master))
 		connectFrom(t, slave, "127.0.0.1").ask(request(protocol.RequestPromoteReplica, "acceptLoss", "true"), nil)
 
 		master, _ = startFar(t, masterHost, slaveHost, keys...)
 		until(t, role, func() bool {
-			st := master.node.Store.Status()
+			st := master.Replication()
 			return follows && st.Role == replication.Follower || !follows && strings.Contains(st.Why, "may not replace this one")
 		})
 	}

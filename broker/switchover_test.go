@@ -22,12 +22,12 @@ import (
 func switchOver(t *testing.T, master, slave *Broker) {
 	t.Helper()
 	awaitInSync(t, master, 1)
-	log := master.node.Can.Promoter.(interface {
+	log := master.lead.Can.Promoter.(interface {
 		Transfer(ctx context.Context, id string) error
 	})
 	// On a busy machine an attempt may run out of time.
 	until(t, "the slave leads", func() bool { return slave.logLeads() || log.Transfer(t.Context(), "") == nil })
-	until(t, "the roles are swapped", func() bool { return slave.node.Writes() && master.node.LeaderAnswers() })
+	until(t, "the roles are swapped", func() bool { return slave.lead.Writes() && master.lead.Follows() })
 }
 
 // fromJava gives a request the language of Apache's Java client.
@@ -69,7 +69,7 @@ func TestBoundsReachPartner(t *testing.T) {
 	t.Parallel()
 	s := startReplicaSet(t, "pair")
 	connect(t, s.nodes[0]).send("T", 0, "survives")
-	lossAt := clients.BoundsAt(s.nodes[0].node.Store.Max(), s.nodes[0].node.Clock().Add(eventually))
+	lossAt := clients.BoundsAt(s.nodes[0].store.Max(), s.nodes[0].env.Clock().Add(eventually))
 	require.NoError(t, s.nodes[0].tables.Save(clients.BoundsName, lossAt))
 	master := s.restart(0)
 	awaitInSync(t, master, 1)

@@ -105,7 +105,7 @@ func TestFilesGiveWayToTheLog(t *testing.T) {
 			b := startBroker(t, Options{FS: disk, Logger: log.logger(), Settings: settings(t, "/store")})
 			require.EqualValues(t, 2, committed(b))
 			require.Equal(t, c.files, log.count("file="+file), log.String())
-			require.EqualValues(t, c.files, b.node.Damage.FilesRepaired.Load())
+			require.EqualValues(t, c.files, b.store.Damage.FilesRepaired.Load())
 			require.NoError(t, b.tables.Export(b.tables.Table(clients.OffsetsName)))
 
 			c.spoil(t, disk)

@@ -25,14 +25,14 @@ func BenchmarkSaveOffsets(b *testing.B) {
 	br := startBroker(b, Options{FS: vfstest.NewHeap(), Settings: settings(b, "/store", "flushDiskType=ASYNC_FLUSH")})
 	manyOffsets(br, 0)
 	require.NoError(b, br.Offsets.Save())
-	from := br.node.Store.Stats().RecordBytes
+	from := br.store.Stats().RecordBytes
 	for n := int64(1); b.Loop(); n++ {
 		b.StopTimer()
 		manyOffsets(br, n)
 		b.StartTimer()
 		require.NoError(b, br.Offsets.Saver.Save())
 	}
-	b.ReportMetric(float64(br.node.Store.Stats().RecordBytes-from)/float64(b.N), "log-bytes/op")
+	b.ReportMetric(float64(br.store.Stats().RecordBytes-from)/float64(b.N), "log-bytes/op")
 }
 
 // BenchmarkStart is a start with so many topics, after a stop in order and after a kill.

@@ -16,9 +16,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker/internal/addon/delay"
 	"rmq/broker/internal/core/clients"
 	"rmq/broker/internal/core/metadata"
+	"rmq/broker/internal/core/names"
 	"rmq/broker/internal/core/tablelog"
 	"rmq/broker/internal/core/tables"
 	"rmq/internal/base/vfs"
@@ -39,7 +39,7 @@ func lazyBroker(t *testing.T, disk *vfstest.Heap) (*Broker, *peer) {
 // flushLog syncs the log. It saves the tables first: a new topic is saved in the background, with a sync that would come later.
 func flushLog(t *testing.T, b *Broker) {
 	require.NoError(t, b.saveTables())
-	require.NoError(t, b.node.Store.(interface{ Flush(context.Context) error }).Flush(t.Context()))
+	require.NoError(t, b.store.Backend.(interface{ Flush(context.Context) error }).Flush(t.Context()))
 }
 
 // cutBroker starts a broker on what a power cut leaves of a disk, where that is the queue up to end.
@@ -47,7 +47,7 @@ func cutBroker(t *testing.T, disk *vfstest.Heap, topic string, queue int32, end 
 	for seed := range uint64(100) {
 		b, p := lazyBroker(t, disk.CrashImage(seed))
 		// As the broker found the queue: it delivers delayed messages as soon as it runs.
-		if b.node.EndsAt(b.clients.Inherited, topic, queue) == end {
+		if b.store.EndsAt(b.clients.Inherited, topic, queue) == end {
 			t.Logf("seed %d", seed)
 			return b, p
 		}
@@ -90,7 +90,7 @@ func TestOffsetsAfterPowerCut(t *testing.T) {
 		p.dispatched()
 		// A member that was connected all the time goes on with what comes now, and does not put the group ahead of it.
 		// Nor does a slave that has served the lost messages, whether its offsets arrive before the member or after it.
-		fromSlave := []clients.LocalOffset{{Group: "G", Topic: "T", Offset: 13, At: b.node.Clock().UnixMilli() - 1}}
+		fromSlave := []clients.LocalOffset{{Group: "G", Topic: "T", Offset: 13, At: b.env.Clock().UnixMilli() - 1}}
 		b.Offsets.Merge(fromSlave)
 		b.Offsets.Commit([]byte("G"), []byte("T"), 0, 13)
 		moved := p.pull("G", "T", 0, 13, "*", 0)
@@ -249,11 +249,11 @@ func TestTablesAreNotForClients(t *testing.T) {
 	require.NoError(t, b.saveTables())
 	p.dispatched()
 	users := int32(6)
-	low, high, _ := b.node.Store.QueueRange(tablelog.Topic, users)
+	low, high, _ := b.store.QueueRange(tablelog.Topic, users)
 	require.Less(t, low, high)
-	entries, err := b.node.Store.Entries(tablelog.Topic, users, high-1, 1)
+	entries, err := b.store.Entries(tablelog.Topic, users, high-1, 1)
 	require.NoError(t, err)
-	r, err := b.node.Store.Lookup(entries[0].Offset)
+	r, err := b.store.Lookup(entries[0].Offset)
 	require.NoError(t, err)
 	r.Each(func(rec []byte) {
 		require.Contains(t, string(rec), tablelog.Topic)
@@ -317,7 +317,7 @@ func TestLoadRows(t *testing.T) {
 func TestFileHasTextOfItsMark(t *testing.T) {
 	disk := vfstest.NewHeap()
 	b := startBroker(t, Options{FS: disk, Settings: settings(t, "/store")})
-	table := b.tables.Table(delay.DelayOffsetName)
+	table := b.tables.Table(names.DelayOffsetName)
 	const saves = 500
 	texts := map[int64]string{} // by the end of the table in the log
 	var saved atomic.Bool
@@ -326,7 +326,7 @@ func TestFileHasTextOfItsMark(t *testing.T) {
 		defer saved.Store(true)
 		for i := range saves {
 			text := fmt.Sprintf(`{"offsetTable":{"1":%d}}`, i)
-			if err := b.tables.Save(delay.DelayOffsetName, []byte(text)); err != nil {
+			if err := b.tables.Save(names.DelayOffsetName, []byte(text)); err != nil {
 				t.Error(err)
 			}
 			mark, _ := table.Mark()
@@ -337,7 +337,7 @@ func TestFileHasTextOfItsMark(t *testing.T) {
 	for last := false; !last; {
 		last = saved.Load() // once more after that
 		require.NoError(t, b.tables.Export(table))
-		require.NoError(t, b.tables.Files.Load(delay.DelayOffsetName, func(doc []byte) error {
+		require.NoError(t, b.tables.Files.Load(names.DelayOffsetName, func(doc []byte) error {
 			text, from := tables.SplitOrigin(doc)
 			files[from.Next] = string(text)
 			return nil
@@ -364,7 +364,7 @@ func TestYieldRests(t *testing.T) {
 	require.Eventually(t, func() bool { return b.delay.Schedule.Progress()[1] == [2]int64{1, 1} }, eventually, time.Millisecond)
 	refused := errors.New("nobody takes it")
 	err := b.yield(func() error {
-		require.Contains(t, string(b.tables.Table(delay.DelayOffsetName).Kept()), `"1": 1`)
+		require.Contains(t, string(b.tables.Table(names.DelayOffsetName).Kept()), `"1": 1`)
 		p.send("T", 0, "after", "DELAY", "1")
 		p.dispatched()
 		labtest.Never(t, 1200*time.Millisecond, "the second message is delivered", func() bool { return b.delay.Schedule.Progress()[1][0] > 1 })
@@ -396,7 +396,7 @@ func TestPromotionRenewsTables(t *testing.T) {
 	require.Eventually(t, func() bool { return slave.Offsets.Offsets("G", "T") != nil }, eventually, time.Millisecond)
 
 	cutOff.Store(true)
-	report, err := slave.node.Store.(replication.Promoter).Promote(t.Context(), true)
+	report, err := slave.store.Backend.(replication.Promoter).Promote(t.Context(), true)
 	cutOff.Store(false)
 	require.NoError(t, err)
 	require.Eventually(t, func() bool {

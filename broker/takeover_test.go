@@ -36,7 +36,7 @@ func TestFailoverWithoutConsensus(t *testing.T) {
 	p := connect(t, nodes[1])
 	p.send("T", 0, "forwarded")
 	p.change("fileReservedTime=36\n")
-	require.Equal(t, 36*time.Hour, nodes[0].node.Conf().FileReservedTime)
+	require.Equal(t, 36*time.Hour, nodes[0].env.Conf().FileReservedTime)
 	first := connect(t, nodes[0])
 	first.dispatched()
 	require.Equal(t, []string{"forwarded"}, first.pull("G", "T", 0, 0, "*", 0).bodies())

@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/addon/tiering/tier"
 	"rmq/engine/storetool"
 	"rmq/internal/base/run"
 	"rmq/internal/base/vfs/vfstest"
@@ -47,16 +48,16 @@ func until(t *testing.T, what string, f func() bool) {
 // evict makes all messages so far leave the disk of the leader.
 func (p *peer) evict() {
 	p.tb.Helper()
-	end := p.b.node.Store.Max()
+	end := p.b.store.Max()
 	polls := 0
 	require.Eventually(p.tb, func() bool {
 		// On a busy machine, padding at full speed would outrun the upload.
 		if polls++; polls <= 200 || polls%50 == 0 {
 			p.send("Padding", 0, strings.Repeat(".", 8000))
 		}
-		return p.b.node.Store.Min() >= end
+		return p.b.store.Min() >= end
 	}, eventually, 2*time.Millisecond, "the messages leave the disk")
-	require.NoError(p.tb, p.b.node.Store.RemoveExpiredQueues())
+	require.NoError(p.tb, p.b.store.RemoveExpiredQueues())
 }
 
 // metric returns the value of the only series of a metric.
@@ -79,7 +80,7 @@ func awaitHead(t *testing.T, b *Broker) {
 	require.NoError(t, b.saveProgress())
 	require.NoError(t, b.saveTables())
 	now := time.Now().UnixMilli()
-	until(t, "a head is written", func() bool { return b.node.Tier.Stats().Restorable > now })
+	until(t, "a head is written", func() bool { return tierStats(b).Restorable > now })
 }
 
 // readAll returns the bodies of queue 0 of a topic from an offset on.
@@ -123,7 +124,7 @@ func TestTierReads(t *testing.T) {
 	b.Offsets.Commit([]byte("G"), []byte("T"), 0, 40)
 	p.pull("G", "T", 0, 40, "*", 0)
 	p.evict()
-	require.True(t, b.node.Cold("T", 0, 99))
+	require.True(t, b.store.Cold("T", 0, 99))
 
 	require.Equal(t, bodies, p.readAll("T", 0, "*"))
 	require.Equal(t, []string{"T80", "T90"}, p.readAll("T", 75, "X"))
@@ -250,7 +251,7 @@ func TestTierAwayUntilDiskIsFull(t *testing.T) {
 	until(t, "sends resume", func() bool { return !full() })
 	p.dispatched()
 	require.Equal(t, acked, p.readAll("T", 0, "*"))
-	require.Zero(t, p.b.node.Store.Stats().ForcedBytes)
+	require.Zero(t, p.b.store.Stats().ForcedBytes)
 }
 
 // Proves that wrong settings end a first start with one line, that no secret is shown, and that a store does not silently
@@ -404,7 +405,7 @@ func TestRestoreKeepsRetention(t *testing.T) {
 		p.change("tieredStoreFileReservedTime=100")
 		p.send("T", 0, "old")
 		sent := clock.now().UnixMilli()
-		until(t, "a head is written", func() bool { return p.b.node.Tier.Stats().Restorable > sent })
+		until(t, "a head is written", func() bool { return tierStats(p.b).Restorable > sent })
 		require.NoError(t, stopBroker(p.b))
 
 		dir := t.TempDir()
@@ -483,7 +484,7 @@ func awaitInSync(t *testing.T, b *Broker, replicas int) {
 				inSync++
 			}
 		}
-		return b.node.Writes() && inSync == replicas
+		return b.lead.Writes() && inSync == replicas
 	})
 }
 
@@ -563,7 +564,7 @@ func TestRestore(t *testing.T) {
 			require.Equal(t, int64(51), p.pull("G", "T", 0, 52, "*", 0).header.NextBeginOffset)
 			p.evict()
 			for _, b := range nodes[1:] {
-				until(t, "a follower has caught up", func() bool { return b.node.Store.Min() >= p.b.node.Store.Min() })
+				until(t, "a follower has caught up", func() bool { return b.store.Min() >= p.b.store.Min() })
 				require.Equal(t, bodies, connect(t, b).readAll("T", 0, "*"))
 			}
 			awaitHead(t, p.b)
@@ -590,10 +591,10 @@ func TestTierNodeWithoutKeys(t *testing.T) {
 	})
 	master, slave := connect(t, nodes[0]), connect(t, nodes[1])
 	master.send("T", 0, "old")
-	sent := master.b.node.Store.Max()
+	sent := master.b.store.Max()
 	master.evict()
-	until(t, "the message leaves the slave's disk", func() bool { return slave.b.node.Store.Min() >= sent })
-	require.NoError(t, slave.b.node.Store.RemoveExpiredQueues())
+	until(t, "the message leaves the slave's disk", func() bool { return slave.b.store.Min() >= sent })
+	require.NoError(t, slave.b.store.RemoveExpiredQueues())
 
 	const why = "give this node the objectStore keys"
 	require.Contains(t, slave.refused(pullRequest("G", "T", 0, 0, "*", 0), protocol.ResponseSystemError), why)
@@ -601,11 +602,11 @@ func TestTierNodeWithoutKeys(t *testing.T) {
 	require.Contains(t, strings.Join(slave.b.monitor.Notes(), ""), why)
 
 	s3.Set(s3test.Unavailable)
-	end := master.b.node.Store.Max()
+	end := master.b.store.Max()
 	for range 60 {
 		master.send("Padding", 0, strings.Repeat(".", 8000))
 	}
-	labtest.Never(t, 500*time.Millisecond, "the slave deletes what the bucket lacks", func() bool { return slave.b.node.Store.Min() > end })
+	labtest.Never(t, 500*time.Millisecond, "the slave deletes what the bucket lacks", func() bool { return slave.b.store.Min() > end })
 }
 
 // Proves that each node of a raft group repairs its log from the bucket when all three have the same page corrupt.
@@ -639,8 +640,8 @@ func TestTierRepairsGroup(t *testing.T) {
 			return connect(t, b).pull("tool", "T", 0, 30, "*", 0).code == protocol.ResponseSuccess
 		})
 		require.Equal(t, bodies, connect(t, b).readAll("T", 0, "*"))
-		require.Positive(t, b.node.Store.Stats().Repairs)
-		require.Zero(t, b.node.Store.Stats().Losses)
+		require.Positive(t, b.store.Stats().Repairs)
+		require.Zero(t, b.store.Stats().Losses)
 	}
 }
 
@@ -654,8 +655,12 @@ func TestTierWithTimersAndLiteTopics(t *testing.T) {
 	p.ask(topicRequest("Chats", "attributes", "+message.type=LITE"), nil)
 	p.send("Chats", 0, "old", "__LITE_TOPIC", "a")
 	p.evict()
-	require.True(t, b.node.Cold(message.TopicTimer, 0, 0))
+	require.True(t, b.store.Cold(message.TopicTimer, 0, 0))
 	p.change("timerStopDequeue=false")
 	require.Equal(t, "timed", string(p.await("Timed", 0, 0).Body))
 	require.Equal(t, int64(1), p.offset(protocol.RequestGetMinOffset, "topic", "Chats", "queueId", "0"))
+}
+
+func tierStats(b *Broker) tier.Stats {
+	return b.store.Tier.(interface{ Stats() tier.Stats }).Stats()
 }

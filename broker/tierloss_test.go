@@ -64,7 +64,7 @@ func TestPromotionComparesBucket(t *testing.T) {
 	s3, keys := s3test.Start(t), nodesOf(t, "pair")
 	all := []*Settings{tiered(t, s3, t.TempDir(), keys[0][1]), tiered(t, s3, t.TempDir(), keys[1]...)}
 	nodes := startNodes(t, all)
-	until(t, "the slave has a manifest", func() bool { return nodes[1].node.Store.Options().Archive.Shared() > 0 })
+	until(t, "the slave has a manifest", func() bool { return nodes[1].store.Options().Archive.Shared() > 0 })
 	require.NoError(t, stopBroker(nodes[1]))
 	connect(t, nodes[0]).sendNumbered("T", 9)
 	awaitHead(t, nodes[0])
@@ -74,7 +74,7 @@ func TestPromotionComparesBucket(t *testing.T) {
 	const lack = "the bucket has 9 messages"
 	require.Contains(t, p.refused(request(protocol.RequestPromoteReplica), protocol.ResponseSystemError), lack)
 	require.Contains(t, p.ask(request(protocol.RequestPromoteReplica, "acceptLoss", "true"), nil).GetString("bucket"), lack)
-	until(t, "the master counts as a twin", func() bool { return p.b.node.Tier.Stats().Twin })
+	until(t, "the master counts as a twin", func() bool { return tierStats(p.b).Twin })
 }
 
 // Proves that a slave whose log begins after the end of its manifest is promoted only without its bucket, as the rejection advises.
@@ -82,7 +82,7 @@ func TestPromotionOfEmptiedSlave(t *testing.T) {
 	t.Parallel()
 	s3, keys, dir := s3test.Start(t), nodesOf(t, "pair"), t.TempDir()
 	nodes := startNodes(t, []*Settings{tiered(t, s3, t.TempDir(), keys[0][1]), tiered(t, s3, dir, keys[1]...)})
-	store := nodes[1].node.Local().(*ha.Service)
+	store := nodes[1].store.Local().(*ha.Service)
 	until(t, "the slave has a manifest", func() bool { return store.Options().Archive.Shared() > 0 })
 	require.NoError(t, stopBroker(nodes[0]))
 	require.NoError(t, store.Restart(t.Context(), 64*store.Options().SegmentBytes))
@@ -100,7 +100,7 @@ func TestPromotionOfEmptiedSlave(t *testing.T) {
 	restart(advice)
 	connect(t, nodes[1]).ask(promote(), nil)
 	restart()
-	until(t, "it leads with its bucket", nodes[1].node.Writes)
+	until(t, "it leads with its bucket", nodes[1].lead.Writes)
 	connect(t, nodes[1]).send("T", 0, "new")
 	awaitHead(t, nodes[1])
 }

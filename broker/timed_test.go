@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/addon/delay"
+	"rmq/broker/internal/core/names"
 	"rmq/internal/base/vfs"
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/message"
@@ -48,7 +49,7 @@ func TestTimedMessages(t *testing.T) {
 	require.Equal(t, "at", string(r.Body))
 	require.GreaterOrEqual(t, r.StoreTimestamp, due.UnixMilli())
 	require.Equal(t, "k", string(r.Properties.Get("KEYS")))
-	_, high, _ := b.node.Store.QueueRange("T", 2)
+	_, high, _ := b.store.QueueRange("T", 2)
 	require.EqualValues(t, 1, high, "delivered again")
 	waits(t, b, nil)
 	require.Regexp(t, `rocketmq_timing_messages{.*topic="T"} 0`, scraped(b))
@@ -105,7 +106,7 @@ func TestRecall(t *testing.T) {
 	require.Equal(t, "other", string(p.await("T", 0, 0).Body))
 	require.Contains(t, p.require(recall("T", handle), protocol.ResponseIllegalOperation), "too late")
 	waits(t, b, nil)
-	_, high, _ := b.node.Store.QueueRange("T", 0)
+	_, high, _ := b.store.QueueRange("T", 0)
 	require.EqualValues(t, 1, high)
 }
 
@@ -119,7 +120,7 @@ func TestTimerRequests(t *testing.T) {
 	p.await("U", 0, 0)
 	waits(t, b, map[string]int64{"T": 1, "U": 2})
 	require.Regexp(t, `"T":\{"count":1,"timeStamp":\d+\}.*"U":\{"count":2`, string(p.ask(request(protocol.RequestGetTimerMetrics), nil).Body))
-	require.Contains(t, string(p.ask(with(request(protocol.RequestGetTimerCheckPoint), delay.ExtForm, delay.FormState), nil).Body), `"waiting":{"T":1,"U":2}`)
+	require.Contains(t, string(p.ask(with(request(protocol.RequestGetTimerCheckPoint), names.ExtForm, names.FormState), nil).Body), `"waiting":{"T":1,"U":2}`)
 	require.Len(t, p.ask(request(protocol.RequestGetTimerCheckPoint), nil).Body, 56)
 	text := scraped(b)
 	for _, want := range []string{`rocketmq_timer_message_snapshot{.*timer_bound_s="300"} 3`, `rocketmq_timer_dequeue_lag{.*} 3`, `rocketmq_timing_messages{.*topic="U"} 2`} {
@@ -170,7 +171,7 @@ func TestTimerApache(t *testing.T) {
 	require.NoError(t, stopBroker(b))
 
 	// An Apache broker has no state of ours, and its queue has hashes of tags where ours has times.
-	require.NoError(t, os.Remove(filepath.Join(dir, "config", delay.TimerName+".json")))
+	require.NoError(t, os.Remove(filepath.Join(dir, "config", names.TimerName+".json")))
 	queue := filepath.Join(dir, "consumequeue", message.TopicTimer, "0", "00000000000000000000")
 	text, err := os.ReadFile(queue)
 	require.NoError(t, err)

@@ -38,14 +38,14 @@ func connectTLS(t *testing.T, b *Broker, ca *certtest.CA) *peer {
 	cl, err := remoting.NewClient(context.Background(), remoting.ClientOptions{TLS: config, CallTimeout: eventually, DialTimeout: eventually})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, cl.Close()) })
-	conn, err := cl.Conn(t.Context(), fmt.Sprintf("127.0.0.1:%d", b.node.Conf().ListenPort))
+	conn, err := cl.Conn(t.Context(), fmt.Sprintf("127.0.0.1:%d", b.env.Conf().ListenPort))
 	require.NoError(t, err)
 	return &peer{t, b, conn}
 }
 
 // queued is how many messages b has in the queue of these tests.
 func queued(b *Broker) int64 {
-	_, high, _ := b.node.Store.QueueRange("T", 0)
+	_, high, _ := b.store.QueueRange("T", 0)
 	return high
 }
 
@@ -71,8 +71,8 @@ func TestNodesSpeakTLS(t *testing.T) {
 	t.Run("pair", func(t *testing.T) {
 		master := startBroker(t, Options{Settings: settings(t, t.TempDir(), append(secured(t, ca, "master"), "brokerRole=SYNC_MASTER", "inSyncReplicas=2")...)})
 		slave := startBroker(t, Options{Settings: settings(t, t.TempDir(), append(secured(t, ca, "slave"),
-			"brokerRole=SLAVE", "brokerId=1", fmt.Sprintf("haMasterAddress=127.0.0.1:%d", master.node.Conf().HAListenPort))...)})
-		require.Eventually(t, func() bool { return slave.node.Store.Status().Role == replication.Follower }, eventually, time.Millisecond)
+			"brokerRole=SLAVE", "brokerId=1", fmt.Sprintf("haMasterAddress=127.0.0.1:%d", master.env.Conf().HAListenPort))...)})
+		require.Eventually(t, func() bool { return slave.Replication().Role == replication.Follower }, eventually, time.Millisecond)
 		p := connectTLS(t, master, ca)
 		require.Eventually(t, func() bool {
 			return protocol.ResponseCode(p.call(sendRequest("T", 0, "x")).Code) == protocol.ResponseSuccess
@@ -85,7 +85,7 @@ func TestNodesSpeakTLS(t *testing.T) {
 		p.send("T", 0, "y")
 		p.dispatched()
 		require.Equal(t, before+1, queued(master), "the plain one is not there")
-		hangsUp(t, master.node.Conf().HAListenPort, []byte{255, 255, 255, 255, 255, 255, 255, 255})
+		hangsUp(t, master.env.Conf().HAListenPort, []byte{255, 255, 255, 255, 255, 255, 255, 255})
 		require.Regexp(t, `rmq_certificate_expiry_timestamp_seconds{.*} [1-9]`, scraped(master))
 	})
 	t.Run("group", func(t *testing.T) {

@@ -29,7 +29,7 @@ func TestNewTopicsShareWrites(t *testing.T) {
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir())})
 	p := connect(t, b)
 	written := func() int64 {
-		_, high, _ := b.node.Store.QueueRange(message.TopicTables, 0)
+		_, high, _ := b.store.QueueRange(message.TopicTables, 0)
 		return high
 	}
 	release := holdTopics(t, b)

@@ -10,9 +10,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/addon/txn"
 	"rmq/broker/internal/addon/txn/transaction"
 	"rmq/broker/internal/core/names"
-	"rmq/broker/internal/core/produce"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -50,7 +50,7 @@ func TestTransaction(t *testing.T) {
 	p.require(back, protocol.ResponseSuccess)
 	p.dispatched()
 	require.Equal(t, []string{"before"}, p.pull("G", "T", 0, 0, "*", 0).bodies())
-	require.EqualValues(t, 2, b.produce.Transact.Counts()["T"].Half)
+	require.EqualValues(t, 2, b.txn.Transact.Counts()["T"].Half)
 
 	for range 3 {
 		p.require(p.call(ended(t, sent, message.FlagCommit)), protocol.ResponseSuccess)
@@ -67,7 +67,7 @@ func TestTransaction(t *testing.T) {
 	require.Equal(t, message.FlagCommit, r.SysFlag.Transaction())
 	require.Equal(t, id.Pos, r.PreparedTransactionOffset)
 	require.Equal(t, "7F01", string(r.Properties.Get(transaction.PropID)))
-	counts := b.produce.Transact.Counts()["T"]
+	counts := b.txn.Transact.Counts()["T"]
 	require.Equal(t, []int64{0, 1, 1}, []int64{counts.Half, counts.Committed, counts.RolledBack})
 
 	text := scraped(b)
@@ -78,7 +78,7 @@ func TestTransaction(t *testing.T) {
 
 	// In the form of Apache, as 4.9 reads it too.
 	require.Eventually(t, func() bool {
-		_, end, _ := b.node.Store.QueueRange(names.TopicTransOp, 0)
+		_, end, _ := b.store.QueueRange(names.TopicTransOp, 0)
 		return end == 2
 	}, eventually, time.Millisecond)
 	require.ElementsMatch(t, []string{"0", "1"}, p.pull("G", names.TopicTransOp, 0, 0, "d", 0).bodies())
@@ -90,11 +90,11 @@ func TestTransactionsWithoutSlave(t *testing.T) {
 	p := connect(t, b)
 	first, second := p.call(half("T", "a")), p.call(half("T", "b"))
 	p.require(first, protocol.ResponseSlaveNotAvailable)
-	require.EqualValues(t, 2, b.produce.Transact.Counts()["T"].Half)
+	require.EqualValues(t, 2, b.txn.Transact.Counts()["T"].Half)
 	p.call(ended(t, first, message.FlagRollback))
-	require.EqualValues(t, 1, b.produce.Transact.Counts()["T"].Half)
+	require.EqualValues(t, 1, b.txn.Transact.Counts()["T"].Half)
 	p.call(ended(t, second, message.FlagRollback))
-	require.Zero(t, b.produce.Transact.Counts()["T"].Half)
+	require.Zero(t, b.txn.Transact.Counts()["T"].Half)
 }
 
 // slowIndex is a store that never tells what earlier masters left.
@@ -110,9 +110,9 @@ func TestTransactionBusy(t *testing.T) {
 	b, p := startSmall(t)
 	end := ended(t, p.call(half("T", "x")), message.FlagCommit)
 	p.ask(configUpdate("syncFlushTimeout=50\nslaveTimeout=50"), nil)
-	b.produce.Transact.SetMaster(false)
-	b.produce.Transact = transaction.New(transaction.Options{Store: slowIndex{b.node.Store}, Broker: produce.TransactionHost{Service: b.produce}})
-	b.produce.Transact.SetMaster(true)
+	b.txn.Transact.SetMaster(false)
+	b.txn.Transact = transaction.New(transaction.Options{Store: slowIndex{b.store.Backend}, Broker: txn.Host{Service: b.txn}})
+	b.txn.Transact.SetMaster(true)
 	var all sync.WaitGroup
 	for range 20 {
 		all.Go(func() { p.refused(end.Clone(), protocol.ResponseSystemBusy) })
@@ -159,11 +159,11 @@ func TestTransactionCheck(t *testing.T) {
 	quick := []string{"transactionTimeOut=50", "transactionCheckInterval=20", "transactionCheckMax=2"}
 	b := startBroker(t, Options{Settings: settings(t, dir, quick...)})
 	side := &consumerSide{}
-	p := dial(t, b, b.node.Conf().ListenPort, side)
+	p := dial(t, b, b.env.Conf().ListenPort, side)
 	p.beat("c1", "")
 	sent := p.call(half("T", "who knows", "UNIQ_KEY", "7F01"))
 	p.require(sent, protocol.ResponseSuccess)
-	require.Eventually(t, func() bool { _, high, _ := b.node.Store.QueueRange(names.TopicTransMaxTime, 0); return high == 1 }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { _, high, _ := b.store.QueueRange(names.TopicTransMaxTime, 0); return high == 1 }, eventually, time.Millisecond)
 	require.Eventually(t, func() bool { return len(side.of(protocol.RequestCheckTransactionState)) >= 2 }, eventually, time.Millisecond)
 	checks := side.of(protocol.RequestCheckTransactionState)
 	require.Len(t, checks, 2)
@@ -178,7 +178,7 @@ func TestTransactionCheck(t *testing.T) {
 
 	b = startBroker(t, Options{Settings: settings(t, dir, append(quick, "transactionCheckMax=1000")...)}) // it is not given up before the answer
 	side = &consumerSide{}
-	p = dial(t, b, b.node.Conf().ListenPort, side)
+	p = dial(t, b, b.env.Conf().ListenPort, side)
 	p.beat("c1", "")
 	p.require(p.call(request(protocol.RequestResumeCheckHalfMessage, "msgId", given.ID().String())), protocol.ResponseSuccess)
 	require.Eventually(t, func() bool { return len(side.of(protocol.RequestCheckTransactionState)) > 0 }, eventually, time.Millisecond)
@@ -197,7 +197,7 @@ func TestUnaskedChecks(t *testing.T) {
 		b, p := startSmall(t, append(keys, "transactionTimeOut=1", "transactionCheckInterval=5")...)
 		p.require(p.call(half("T", "paid")), protocol.ResponseSuccess)
 		return b, func(topic string) int64 {
-			_, high, _ := b.node.Store.QueueRange(topic, 0)
+			_, high, _ := b.store.QueueRange(topic, 0)
 			return high
 		}
 	}
@@ -209,7 +209,7 @@ func TestUnaskedChecks(t *testing.T) {
 	require.EqualValues(t, 1, end(names.TopicTransHalf))
 
 	side := &consumerSide{}
-	dial(t, b, b.node.Conf().ListenPort, side).beat("c1", "")
+	dial(t, b, b.env.Conf().ListenPort, side).beat("c1", "")
 	until(t, "it is given up", func() bool { return end(names.TopicTransMaxTime) == 1 })
 	until(t, "all checks have come", func() bool { return len(side.of(protocol.RequestCheckTransactionState)) == 15 })
 }

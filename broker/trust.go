@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"net/netip"
 
-	"rmq/broker/internal/core/node"
 	"rmq/broker/internal/core/rpc"
 	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
@@ -16,21 +15,17 @@ import (
 //   - the members, which the configuration names;
 //   - slaves, but only if they had to prove the credentials of the nodes. Without those any host can attach.
 func (b *Broker) trustedNodes() []string {
-	st := b.node.Store.Status()
-	keys, _ := b.node.Conf().Keys() // the review has checked them
-	if !st.Mode.Properties().HasMembers() && !keys.Requires() {
-		st.Peers = nil
-	}
-	return node.ClientAddrs(&st)
+	keys, _ := b.env.Conf().Keys() // the review has checked them
+	return b.lead.NodeAddrs(keys.Requires())
 }
 
 // Admit returns an error if a client at this address is not served: no users are required, and it is not in a private network, nor
 // named in the configuration. A front end calls it for each of its clients.
 func (b *Broker) Admit(from netip.Addr) error {
-	if from.IsLoopback() || b.node.Conf().Authentication {
+	if from.IsLoopback() || b.env.Conf().Authentication {
 		return nil
 	}
-	return b.node.AdmitHost(from)
+	return b.lead.AdmitHost(from)
 }
 
 // deniesAddress checks the address of a connection, and of the client that it forwards for.

@@ -33,7 +33,7 @@ func connectSideAs(t *testing.T, b *Broker, user, password string, h remoting.Ha
 	cl, err := remoting.NewClient(t.Context(), remoting.ClientOptions{Handler: h, CallTimeout: eventually, DialTimeout: eventually, Credentials: auth.Credentials{AccessKey: user, SecretKey: password}})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, cl.Close()) })
-	conn, err := cl.Conn(t.Context(), b.node.Conf().ClientAddr())
+	conn, err := cl.Conn(t.Context(), b.env.Conf().ClientAddr())
 	require.NoError(t, err)
 	return &peer{t, b, conn}
 }
@@ -77,7 +77,7 @@ func TestUsersReachSlaves(t *testing.T) {
 		rpc, err := remoting.NewClient(t.Context(), remoting.ClientOptions{CallTimeout: eventually, DialTimeout: eventually, Credentials: auth.Credentials{AccessKey: "root", SecretKey: "r"}})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, rpc.Close()) }()
-		resp, err := rpc.Call(t.Context(), "127.0.0.1:"+strconv.Itoa(b.node.Conf().ListenPort), withBody(request(protocol.RequestAuthCreateUser, "username", name), `{"password":"p"}`))
+		resp, err := rpc.Call(t.Context(), "127.0.0.1:"+strconv.Itoa(b.env.Conf().ListenPort), withBody(request(protocol.RequestAuthCreateUser, "username", name), `{"password":"p"}`))
 		require.NoError(t, err)
 		return resp
 	}
@@ -89,7 +89,7 @@ func TestUsersReachSlaves(t *testing.T) {
 	replica := startBroker(t, Options{Settings: settings(t, path.Join(dir, "s"), append(keys, "brokerRole=SLAVE", "brokerId=1")...)})
 	same := func() bool { return string(replica.Users.Encode()) == string(master.Users.Encode()) }
 	require.Eventually(t, same, eventually, 5*time.Millisecond)
-	require.Eventually(t, func() bool { return replica.node.Role().Client != "" }, eventually, 5*time.Millisecond)
+	require.Eventually(t, func() bool { return replica.lead.Role().LeaderAddr != "" }, eventually, 5*time.Millisecond)
 	require.NoError(t, create(replica, "late").Err())
 	require.Eventually(t, same, eventually, 5*time.Millisecond)
 	require.Equal(t, 3, replica.Users.Table().Len())
@@ -102,7 +102,7 @@ func TestUsersReachSlaves(t *testing.T) {
 func TestUsersAreNotCopiedToStrangers(t *testing.T) {
 	var log labtest.Text
 	master := startBroker(t, Options{Settings: settings(t, t.TempDir(), protected...), Logger: slog.New(slog.NewTextHandler(&log, nil))})
-	stranger := startBroker(t, Options{Settings: settings(t, t.TempDir(), "brokerRole=SLAVE", "brokerId=1", "haMasterAddress=127.0.0.1:"+strconv.Itoa(master.node.Conf().HAListenPort))})
+	stranger := startBroker(t, Options{Settings: settings(t, t.TempDir(), "brokerRole=SLAVE", "brokerId=1", "haMasterAddress=127.0.0.1:"+strconv.Itoa(master.env.Conf().HAListenPort))})
 	require.Eventually(t, func() bool {
 		return len(lines(&log, "does not prove that it belongs here")) > 0 || stranger.Users.Table().Len() > 0
 	}, eventually, time.Millisecond)
@@ -173,7 +173,7 @@ func TestTransactionsAreNotShownToOthers(t *testing.T) {
 	}
 	sent := peers["shop"].call(half("T", "secret"))
 	peers["shop"].require(sent, protocol.ResponseSuccess)
-	require.Eventually(t, func() bool { _, high, _ := b.node.Store.QueueRange(names.TopicTransMaxTime, 0); return high == 1 }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { _, high, _ := b.store.QueueRange(names.TopicTransMaxTime, 0); return high == 1 }, eventually, time.Millisecond)
 	require.Eventually(t, func() bool { return len(sides["shop"].of(protocol.RequestCheckTransactionState)) == 4 }, eventually, time.Millisecond)
 	require.Empty(t, sides["eve"].of(protocol.RequestCheckTransactionState))
 
@@ -185,7 +185,7 @@ func TestTransactionsAreNotShownToOthers(t *testing.T) {
 
 	// A tool names the topic when it has no right to the cluster. Without a name server it uses the address in the id.
 	tool, err := client.New(client.Options{
-		NameServers: b.node.Conf().ClientAddr(),
+		NameServers: b.env.Conf().ClientAddr(),
 		Credentials: auth.Credentials{AccessKey: "shop", SecretKey: "p"},
 	})
 	require.NoError(t, err)
@@ -202,7 +202,7 @@ func TestFirstUserOfGroup(t *testing.T) {
 		b, err := New(Options{Settings: settings(t, dir, append(more, "enableDLegerCommitLog=true", "dLegerGroup=g", "dLegerSelfId=n0", peers)...)})
 		require.NoError(t, err)
 		require.NoError(t, b.Start(t.Context()))
-		require.Eventually(t, b.node.Leads, eventually, time.Millisecond)
+		require.Eventually(t, b.lead.Leads, eventually, time.Millisecond)
 		return b
 	}
 	b := start()
@@ -246,9 +246,9 @@ func TestTransactionsOfUsersInGroups(t *testing.T) {
 	require.Eventually(t, func() bool {
 		leader, follower = nil, nil
 		for _, b := range nodes {
-			if b.node.Leads() {
+			if b.lead.Leads() {
 				leader = b
-			} else if b.node.LeaderAnswers() {
+			} else if b.lead.Follows() {
 				follower = b
 			}
 		}

@@ -99,9 +99,9 @@ func TestLossesByRetentionAreReported(t *testing.T) {
 	for _, group := range []string{"G", "G", "New"} {
 		require.Equal(t, protocol.ResponsePullOffsetMoved, p.pull(group, "T", 0, 3, "*", 0).code)
 	}
-	require.EqualValues(t, 7, evidence.MoveOffset.Total(p.b.node.Log))
+	require.EqualValues(t, 7, evidence.MoveOffset.Total(p.b.env.Log))
 	require.Equal(t, 1, said.count("lost unconsumed messages"))
 	p.b.delay.Schedule.Arrive()
-	until(t, "the delayed message is counted", func() bool { return evidence.DropWaiting.Total(p.b.node.Log) == 1 })
-	require.EqualValues(t, 1, p.b.node.Damage.Passed.Load())
+	until(t, "the delayed message is counted", func() bool { return evidence.DropWaiting.Total(p.b.env.Log) == 1 })
+	require.EqualValues(t, 1, p.b.store.Damage.Passed.Load())
 }

@@ -4,12 +4,15 @@ import (
 	"encoding/json"
 	"errors"
 	"sync/atomic"
-	"time"
 
 	"rmq/broker/internal/addon/delay/timer"
+	"rmq/broker/internal/core/env"
 	"rmq/broker/internal/core/feature"
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/metadata"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/msgstore"
+	"rmq/broker/internal/core/names"
+	"rmq/broker/internal/core/produce"
 	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/rpc"
 	"rmq/broker/internal/core/stats"
@@ -23,41 +26,51 @@ import (
 // Service delivers the messages that wait: for their delay level, or for their time.
 type Service struct {
 	feature.Base
-	*node.Node
+	*env.Env
+	lead   *lead.Lead
+	store  *msgstore.Store
+	mux    *rpc.Mux
 	tables *tables.Log
 	meta   *metadata.Service
 
 	Schedule  *ScheduleService
 	Timer     *timer.Service
 	hasTimer  atomic.Bool      // a follower's log may grow before Load has made the timer
-	epoch     atomic.Int64     // in which delivery began
 	timerLate *stats.Histogram // how late timed messages were delivered
 
 	checkpointDue atomic.Bool // config/timercheck has to be written, even if the progress has not changed
 }
 
-// New makes the feature and registers its tables.
-func New(n *node.Node, log *tables.Log, meta *metadata.Service) *Service {
-	svc := &Service{Node: n, tables: log, meta: meta, timerLate: stats.NewHistogram(stats.RPCBounds)}
+// New makes the feature and registers its tables and transforms.
+func New(
+	e *env.Env,
+	l *lead.Lead,
+	store *msgstore.Store,
+	mux *rpc.Mux,
+	log *tables.Log,
+	meta *metadata.Service,
+	sends *produce.AddOns,
+) *Service {
+	svc := &Service{Env: e, lead: l, store: store, mux: mux, tables: log, meta: meta, timerLate: stats.NewHistogram(stats.RPCBounds)}
 	svc.Schedule = &ScheduleService{
 		meta:          svc.tables,
-		clock:         n.History.Now,
-		storeClock:    n.StoreClock.Now,
-		clockSteps:    n.History.Steps,
-		conf:          n.Conf,
-		log:           n.Log,
-		version:       n.StateVersion,
-		period:        n.SavePeriod,
+		clock:         e.History.Now,
+		storeClock:    e.StoreClock.Now,
+		clockSteps:    e.History.Steps,
+		conf:          e.Conf,
+		log:           e.Log,
+		version:       l.Epoch,
+		period:        l.SavePeriod,
 		arrived:       make(chan struct{}, 1),
-		undeliverable: n.Undeliverable,
+		undeliverable: store.Undeliverable,
 		home:          meta.HomeOf,
 	}
 
-	levels := svc.progressTable(DelayOffsetName, 3, svc.Schedule.adopt)
+	levels := svc.progressTable(names.DelayOffsetName, 3, svc.Schedule.adopt)
 	levels.Eager = true // else the other nodes would get it with the next delivery only
 	svc.tables.Register(levels)
 
-	times := svc.progressTable(TimerName, 4, func(text []byte) error { return svc.Timer.Adopt(text) })
+	times := svc.progressTable(names.TimerName, 4, func(text []byte) error { return svc.Timer.Adopt(text) })
 	times.FromDocument = timerDocument
 	times.Export = func(changed bool) error {
 		if !changed && !svc.checkpointDue.Load() {
@@ -66,6 +79,8 @@ func New(n *node.Node, log *tables.Log, meta *metadata.Service) *Service {
 		return svc.exportTimer()
 	}
 	svc.tables.Register(times)
+
+	sends.Transforms = append(sends.Transforms, svc.toTimer, svc.toLevel)
 	return svc
 }
 
@@ -96,6 +111,9 @@ func timerDocument(doc []byte) []byte {
 
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
+	recall := m.ByLeader(rpc.Handle(svc.recallMessage))
+	m.Register(protocol.RequestRecallMessage, rpc.FamilySend, acl.Topic("topic", acl.Pub), recall)
+
 	admin := m.Family(rpc.FamilyAdmin)
 	admin(protocol.RequestGetAllDelayOffset, acl.Node, rpc.Handle(svc.allDelayOffsets))
 	admin(protocol.RequestGetTimerCheckPoint, acl.Node, rpc.Handle(svc.timerCheckpoint))
@@ -106,7 +124,7 @@ func (svc *Service) Routes(m *rpc.Mux) {
 // Load implements [feature.Feature].
 func (svc *Service) Load() (err error) {
 	s := svc.Schedule
-	s.store = svc.Sound()
+	s.store = msgstore.Fenced{Store: svc.store}
 	s.host = svc.StoreHost
 	s.deleted = svc.meta.Deletions.Covers
 	if s.delays, err = message.ParseDelayLevels(svc.Conf().MessageDelayLevel); err != nil {
@@ -118,11 +136,6 @@ func (svc *Service) Load() (err error) {
 	svc.Timer, err = svc.newTimer()
 	svc.hasTimer.Store(err == nil)
 	return err
-}
-
-// Delays returns the delay of each level.
-func (svc *Service) Delays() []time.Duration {
-	return svc.Schedule.delays
 }
 
 // ClockStepped wakes the deliveries, which sleep by the monotonic clock.
@@ -143,13 +156,10 @@ func (svc *Service) Arrive(a *engine.Arrival) {
 	}
 }
 
-// SetMaster implements [feature.Feature].
-func (svc *Service) SetMaster(master bool) {
-	if master {
-		svc.epoch.Store(svc.Role().Epoch)
-	}
-	svc.Schedule.SetMaster(master)
-	svc.Timer.SetMaster(master)
+// Lead implements [feature.Feature].
+func (svc *Service) Lead(t *lead.Term) {
+	t.Duty(svc.Schedule.SetMaster)
+	t.Duty(svc.Timer.SetMaster)
 }
 
 // Save implements [feature.Feature].

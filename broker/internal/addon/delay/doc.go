@@ -1,3 +1,13 @@
-// Package delay delivers delayed and timed messages. schedule.go has the delay levels, and stepped.go their times
-// after a step of the clock. timed.go connects package timer, and timercheck.go keeps its progress in the form of Apache.
+// Package delay is the add-on that delivers delayed and timed messages.
+//
+// # Files
+//
+//	delay transform recall
+//		the feature; how a message begins to wait; the recall of a timed one
+//	schedule spans stepped
+//		delay levels; those that cannot be read; their times after a step of the clock
+//	timed timercheck timermetrics
+//		the connection of package timer; its progress in the form of Apache; its figures
+//	waiting
+//		what still waits, for retention and for tools
 package delay

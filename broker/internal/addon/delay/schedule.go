@@ -15,8 +15,8 @@ import (
 
 	"rmq/broker/internal/addon/delay/timer"
 	"rmq/broker/internal/core/conf"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/names"
-	"rmq/broker/internal/core/node"
 	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/tables"
 	"rmq/engine"
@@ -28,9 +28,6 @@ import (
 	"rmq/remoting/protocol"
 )
 
-// DelayOffsetName is the document with the progress of each level.
-const DelayOffsetName = "delayOffset"
-
 // ScheduleService delivers messages with a delay level. They wait in [message.TopicSchedule], in the
 // queue of their level. When they are due, it stores them again in their own topic and queue
 // (org.apache.rocketmq.broker.schedule.ScheduleMessageService). Order within a level is kept, except for messages
@@ -38,7 +35,7 @@ const DelayOffsetName = "delayOffset"
 //
 // It runs on a master only, see [ScheduleService.SetMaster]. Goroutine: schedule.
 type ScheduleService struct {
-	store         node.Store
+	store         msgstore.Backend
 	meta          tables.MetaLog
 	clock         func() time.Time
 	storeClock    func() time.Time
@@ -128,7 +125,7 @@ type delayOffsets struct {
 func (s *ScheduleService) load() error {
 	s.offsets = make([]int64, len(s.delays))
 	s.ahead = map[int][]span{}
-	return s.meta.Load(DelayOffsetName, s.adopt)
+	return s.meta.Load(names.DelayOffsetName, s.adopt)
 }
 
 // adopt replaces the progress with that of a document. It does nothing while this node delivers.
@@ -169,7 +166,7 @@ func (s *ScheduleService) Save() error {
 	b := s.encode()
 	s.mu.Unlock()
 
-	if err := s.meta.Save(DelayOffsetName, b); err != nil {
+	if err := s.meta.Save(names.DelayOffsetName, b); err != nil {
 		s.mu.Lock()
 		s.dirty = true
 		s.mu.Unlock()
@@ -419,7 +416,6 @@ func (s *ScheduleService) deliverRun(ctx context.Context, level int, offset int6
 
 	// A record that cannot be restored keeps its place as an empty append, so that put moves the offset past it.
 	var as []*engine.Append
-	done := make(chan struct{}, r.Count())
 	due = s.countDue(&r, level, offset, due)
 	if due == 0 {
 		return offset, nil
@@ -433,55 +429,32 @@ func (s *ScheduleService) deliverRun(ctx context.Context, level int, offset int6
 			s.undeliverable(message.TopicSchedule, level, offset+int64(len(as)), 1, err)
 			encoded = nil
 		}
-		as = append(as, &engine.Append{
-			Record: encoded,
-			Done: func(*engine.Append) {
-				done <- struct{}{}
-			},
-		})
+		as = append(as, &engine.Append{Record: encoded})
 	})
-	next, err := s.put(ctx, level, offset, as, done)
+	next, err := s.put(ctx, level, offset, as)
 	s.finish(level, offset, next)
 	background.Yield()
 	return next, err
 }
 
 // put stores the appends that have a record, waits for them, and returns the offset of the first to try again.
-func (s *ScheduleService) put(
-	ctx context.Context,
-	level int,
-	offset int64,
-	as []*engine.Append,
-	done <-chan struct{},
-) (int64, error) {
+func (s *ScheduleService) put(ctx context.Context, level int, offset int64, as []*engine.Append) (int64, error) {
 	kept := slices.DeleteFunc(slices.Clone(as), func(a *engine.Append) bool {
 		return a.Record == nil
 	})
-	n, err := s.store.SubmitFront(ctx, kept)
-	for range n {
-		<-done // the store completes all that it took, even when it closes
-	}
+	n, err := msgstore.AppendAll(ctx, s.store, kept, reject.NeverStored)
 
 	// Keep the order: the offset stops at the first record that has to be tried again.
-	// k counts the records in kept. The store took those before n, refused record n with err, and never saw the rest.
-	k := 0
 	for _, a := range as {
-		if a.Record != nil {
-			if k > n {
-				break
-			}
-			why := a.Err
-			if k == n {
-				why = err
-			}
-			switch {
-			case why == nil || reject.InLog(why): // it is in the log, even if other nodes lack it
-			case reject.NeverStored(why):
-				s.undeliverable(message.TopicSchedule, level, offset, 1, why)
-			default:
-				return offset, why
-			}
-			k++
+		switch {
+		case a.Record == nil:
+		case n < len(kept) && a == kept[n]:
+			return offset, err
+		case a.Err == nil || reject.InLog(a.Err): // it is in the log, even if other nodes lack it
+		case reject.NeverStored(a.Err):
+			s.undeliverable(message.TopicSchedule, level, offset, 1, a.Err)
+		default:
+			return offset, a.Err
 		}
 		offset++
 	}

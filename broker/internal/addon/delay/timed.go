@@ -3,12 +3,12 @@ package delay
 import (
 	"context"
 	"errors"
-	"sync/atomic"
 	"time"
 
 	"rmq/broker/internal/addon/delay/clocks"
 	"rmq/broker/internal/addon/delay/timer"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/msgstore"
+	"rmq/broker/internal/core/names"
 	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/rpc"
 	"rmq/engine"
@@ -16,11 +16,7 @@ import (
 	"rmq/internal/disk/format"
 	"rmq/message"
 	"rmq/remoting/protocol"
-	"rmq/replication"
 )
-
-// TimerName is the document with the progress of timed messages.
-const TimerName = "timerProgress"
 
 // rewriteShare divides the retention into the age at which a waiting message is written to the log again.
 const rewriteShare = 2
@@ -30,8 +26,8 @@ func (svc *Service) newTimer() (*timer.Service, error) {
 	const timerBytes = 40 // of a message in memory
 	s := timer.New(timer.Options{
 		Memory:    int(svc.Memory.Limit.Of(memory.Timers) / timerBytes),
-		Store:     timerStore{svc.Sound(), svc.Local(), svc.Store, &svc.epoch},
-		Read:      svc.Read,
+		Store:     timerStore{msgstore.Fenced{Store: svc.store}, svc.store.Local(), svc.store.Backend},
+		Read:      svc.store.Read,
 		Queue:     svc.meta.HomeOf,
 		Deleted:   svc.meta.Deletions.Covers,
 		Clock:     svc.History.Now,
@@ -39,9 +35,9 @@ func (svc *Service) newTimer() (*timer.Service, error) {
 		StoreHost: svc.StoreHost,
 		Logger:    svc.Log,
 		Save: func(doc []byte) error {
-			return svc.tables.Save(TimerName, doc)
+			return svc.tables.Save(names.TimerName, doc)
 		},
-		Safe:    svc.Store.Max, // the record of the progress follows the messages that it refers to
+		Safe:    svc.store.Max, // the record of the progress follows the messages that it refers to
 		Stored:  reject.InLog,
 		Refused: reject.NeverStored,
 		Skipped: func(offset int64, err error) {
@@ -49,7 +45,7 @@ func (svc *Service) newTimer() (*timer.Service, error) {
 			if many, ok := errors.AsType[countedError](err); ok {
 				count = many.Count()
 			}
-			svc.Undeliverable(message.TopicTimer, 0, offset, count, err)
+			svc.store.Undeliverable(message.TopicTimer, 0, offset, count, err)
 		},
 		Stopped: func() (taking, delivering bool) {
 			c := svc.Conf()
@@ -64,7 +60,7 @@ func (svc *Service) newTimer() (*timer.Service, error) {
 		},
 		Rewrite: svc.rewriteAge,
 	})
-	if err := svc.tables.Load(TimerName, s.Adopt); err != nil {
+	if err := svc.tables.Load(names.TimerName, s.Adopt); err != nil {
 		return nil, err
 	}
 
@@ -80,19 +76,8 @@ type countedError interface {
 // timerStore reads only waiting messages from the bucket, so that other timers do not depend on it.
 type timerStore struct {
 	timer.Store
-	local node.Store
-	whole node.Store // with the bucket
-	epoch *atomic.Int64
-}
-
-// SubmitFront appends only in the epoch in which delivery began. A delivery that a lost lead has left in doubt may be in
-// the log, where the timer looks only when it begins again. A mode of a user's own need not report a new epoch.
-func (s timerStore) SubmitFront(ctx context.Context, as []*engine.Append) (int, error) {
-	st := s.local.Status()
-	if (st.Role != replication.Leader || st.Epoch != s.epoch.Load()) && !st.Mode.Properties().Plugin() {
-		return 0, replication.ErrNotLeader
-	}
-	return s.Store.SubmitFront(ctx, as)
+	local msgstore.Backend
+	whole msgstore.Backend // with the bucket
 }
 
 // of returns the store that has a topic.
@@ -153,10 +138,10 @@ func (svc *Service) rewriteAge() time.Duration {
 	}
 
 	const margin = 5 // percent of the disk
-	u, err := svc.Env.FS.Usage(c.StorePathCommitLog)
-	nearlyFull := err == nil && node.UsedRatio(u)*100 >= float64(c.DiskCleanForcibly-margin)
+	u, err := svc.FS.Usage(c.StorePathCommitLog)
+	nearlyFull := err == nil && msgstore.UsedRatio(u)*100 >= float64(c.DiskCleanForcibly-margin)
 	if nearlyFull {
-		if oldest := svc.Earliest(); oldest > 0 {
+		if oldest := svc.store.Earliest(); oldest > 0 {
 			logAge := svc.StoreClock.Now().Sub(time.UnixMilli(oldest))
 			age = min(age, logAge/rewriteShare)
 		}
@@ -164,32 +149,9 @@ func (svc *Service) rewriteAge() time.Duration {
 	return age
 }
 
-// VacateTimed has the timed messages before a position written to the log again, and returns the offset from which messages wait
-// now. If they make up half of the log, copies would only fill the disk.
-func (svc *Service) VacateTimed(pos int64) (oldest int64) {
-	st := svc.Timer.State()
-	var bytes int64
-	if first, err := svc.Store.Entries(message.TopicTimer, 0, st.Low, 1); err == nil && len(first) > 0 {
-		for _, n := range st.Waiting {
-			bytes += n * int64(first[0].Size)
-		}
-	}
-	if bytes < (svc.Store.Max()-svc.Store.Min())/rewriteShare {
-		svc.Timer.RewriteBefore(svc.EndsAt(pos, message.TopicTimer, 0))
-	}
-	return st.Low
-}
-
-// ExtForm selects the form of an answer. Our slaves request the whole state of the timers. Apache's do not set the
-// field, and get the file timercheck.
-const (
-	ExtForm   = "form"
-	FormState = "state"
-)
-
 // timerCheckpoint answers 60, for slaves.
 func (svc *Service) timerCheckpoint(x *rpc.Exchange, _ *rpc.NoHeader) error {
-	if x.Req.GetString(ExtForm) == FormState {
+	if x.Req.GetString(names.ExtForm) == names.FormState {
 		x.Resp.Body = svc.Timer.Doc()
 		return nil
 	}
@@ -237,3 +199,11 @@ func (svc *Service) allDelayOffsets(x *rpc.Exchange, _ *rpc.NoHeader) error {
 	x.Resp.Body = svc.Schedule.Text()
 	return nil
 }
+
+// Inherited is [timer.Service.Inherited].
+func (svc *Service) Inherited(ctx context.Context, f func(r *message.Record)) (bool, error) {
+	return svc.Timer.Inherited(ctx, f)
+}
+
+// Settled is [timer.Service.Settled].
+func (svc *Service) Settled() error { return svc.Timer.Settled() }

@@ -17,8 +17,8 @@ import (
 // loadCheckpoint gives s the progress that Apache's broker has left in timercheck, if it has used this store last.
 func (svc *Service) loadCheckpoint(s *timer.Service) error {
 	l := svc.tables
-	file := tables.ReadConfigFile(svc.Env.FS, svc.checkpointFile())
-	hasProgress := l.HasText(TimerName)
+	file := tables.ReadConfigFile(svc.FS, svc.checkpointFile())
+	hasProgress := l.HasText(names.TimerName)
 	switch {
 	case file.Missing():
 		svc.checkpointDue.Store(hasProgress)
@@ -40,7 +40,7 @@ func (svc *Service) loadCheckpoint(s *timer.Service) error {
 		return fmt.Errorf("%s: %w: put a good copy there, or take the file away to deliver all timed messages again",
 			file.Path, file.Err)
 	}
-	file.SetAside(svc.Env.FS, svc.Log, "the log", "if Apache's broker has run here last, expect timed messages twice")
+	file.SetAside(svc.FS, svc.Log, "the log", "if Apache's broker has run here last, expect timed messages twice")
 	svc.checkpointDue.Store(true)
 	return nil
 }
@@ -78,7 +78,7 @@ func CheckApachePage(page []byte) error {
 func (svc *Service) exportTimer() error {
 	st := svc.Timer.State()
 	// Progress that was read from Apache's file is nowhere else yet.
-	inherited := st.Log < 0 && !svc.tables.IsElsewhere(TimerName)
+	inherited := st.Log < 0 && !svc.tables.IsElsewhere(names.TimerName)
 	if st.Read == 0 || inherited || svc.Conf().OwnFormat() {
 		return nil
 	}

@@ -1,6 +1,7 @@
 package delay
 
 import (
+	"fmt"
 	"strconv"
 
 	"rmq/broker/internal/addon/delay/timer"
@@ -49,7 +50,7 @@ func (svc *Service) Collect(m metrics.Scrape) {
 	}
 	m.Gauge(descTimerWaiting, float64(waiting), "local", "disk")
 	// A scrape must not wait for the bucket. Waiting messages stay there only until they are written again.
-	if svc.Tier == nil || !svc.Cold(message.TopicTimer, 0, svc.Timer.State().Low) {
+	if svc.store.Tier == nil || !svc.store.Cold(message.TopicTimer, 0, svc.Timer.State().Low) {
 		for i, n := range svc.Timer.Ahead() {
 			seconds := int(timer.AheadBounds[i].Seconds())
 			m.Gauge(descTimerAhead, float64(n), "local", "disk", strconv.Itoa(seconds))
@@ -74,13 +75,32 @@ func (svc *Service) Collect(m metrics.Scrape) {
 	behind := int64(0)
 	switch {
 	case p.Unread == 0:
-	case svc.Cold(message.TopicTimer, 0, p.Read):
-		behind = svc.Tier.TimeNear(message.TopicTimer, 0, p.Read)
+	case svc.store.Cold(message.TopicTimer, 0, p.Read):
+		behind = svc.store.Tier.TimeNear(message.TopicTimer, 0, p.Read)
 	default:
-		behind = svc.StoreTime(message.TopicTimer, 0, p.Read, 0)
+		behind = svc.store.StoreTimeOr(message.TopicTimer, 0, p.Read, 0)
 	}
 	now := svc.Clock().UnixMilli()
 	m.Gauge(descTimerBehind, metrics.Age(now, behind), "local", "disk")
 	m.Gauge(descTimerLate, float64(p.Late.Milliseconds()), "local", "disk")
 	m.Show(svc.timerLate.Metric(descDelayLatency, stats.NanosPerMilli))
+}
+
+// Describe implements [feature.Feature].
+func (svc *Service) Describe(t map[string]string) {
+	timed := svc.Timer.Progress()
+	waiting := int64(0)
+	for _, n := range timed.Waiting {
+		waiting += n
+	}
+	t["timerReadBehind"] = strconv.FormatInt(int64(timed.Late.Seconds()), 10)
+	t["timerOffsetBehind"] = strconv.FormatInt(timed.Unread, 10)
+	t["timerCongestNum"] = strconv.FormatInt(waiting, 10)
+	t["timerEnqueueTps"] = fmt.Sprintf("%.1f", timed.InRate)
+	t["timerDequeueTps"] = fmt.Sprintf("%.1f", timed.OutRate)
+
+	for level, at := range svc.Schedule.Progress() {
+		key := "scheduleMessageOffset_" + strconv.Itoa(level)
+		t[key] = fmt.Sprintf("%d,%d", at[0], at[1])
+	}
 }

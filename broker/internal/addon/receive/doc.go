@@ -4,6 +4,8 @@
 //
 //	receive
 //		the feature, its routes and its tables
+//	trackers
+//		the progress of groups, for the requests that read and move it
 //	pop*
 //		pops, long polling, acknowledgements, assignments, dead letters
 //	lite*

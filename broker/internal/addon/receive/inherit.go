@@ -13,8 +13,8 @@ import (
 
 	"rmq/broker/internal/addon/receive/pop"
 	"rmq/broker/internal/addon/receive/revive"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/names"
-	"rmq/broker/internal/core/node"
 	"rmq/broker/internal/core/reject"
 	"rmq/internal/base/run"
 	"rmq/message"
@@ -51,7 +51,7 @@ func (svc *Service) InheritPops(ctx context.Context) error {
 	defer svc.searching.Store(false)
 
 	var trouble run.Seldom
-	for svc.Writes() {
+	for svc.lead.Writes() {
 		h := &Inheritance{
 			Svc:    svc,
 			open:   map[groupQueue]map[int64]int32{},
@@ -79,11 +79,11 @@ func (h *Inheritance) run(ctx context.Context) error {
 
 	// The timer moves records into the revive topic meanwhile, so that topic is read second.
 	log := revive.Log{}
-	fromApache, err := svc.delay.Timer.Inherited(ctx, log.Add)
+	fromApache, err := svc.Timer.Inherited(ctx, log.Add)
 	if err != nil {
 		return err
 	}
-	if err := svc.Store.WaitDispatchedPos(ctx, svc.Store.Max()); err != nil {
+	if err := svc.store.WaitDispatchedPos(ctx, svc.store.Max()); err != nil {
 		return err
 	}
 	for _, t := range svc.meta.Topics.All() {
@@ -106,7 +106,7 @@ func (h *Inheritance) run(ctx context.Context) error {
 	if err := h.save(); err != nil || !fromApache {
 		return err
 	}
-	return reject.UnlessStored(svc.delay.Timer.Settled())
+	return reject.UnlessStored(svc.Timer.Settled())
 }
 
 // each calls f with the messages of a queue from an offset on, and returns the end of the queue.
@@ -116,7 +116,7 @@ func (h *Inheritance) each(
 	from int64,
 	f func(r *message.Record) error,
 ) (end int64, err error) {
-	low, high, _ := h.Svc.QueueRange(q.topic, q.id)
+	low, high, _ := h.Svc.store.QueueRange(q.topic, q.id)
 	for offset := max(from, low); offset < high && err == nil; offset++ {
 		err = errors.Join(ctx.Err(), h.with(q, offset, f))
 	}
@@ -125,7 +125,7 @@ func (h *Inheritance) each(
 
 // with calls f with one message, unless the log no longer has it.
 func (h *Inheritance) with(q groupQueue, offset int64, f func(r *message.Record) error) error {
-	rec, err := h.Svc.RecordAt(q.topic, q.id, offset)
+	rec, err := h.Svc.store.RecordAt(q.topic, q.id, offset)
 	if err != nil {
 		return err
 	}
@@ -264,18 +264,18 @@ func (h *Inheritance) addRetry(ctx context.Context, group, topic string, r *mess
 	}
 	// Without an offset a consumer might begin after the copy.
 	if _, ok := svc.clients.Offsets.Query([]byte(group), []byte(retry.TopicName), 0); !ok {
-		low, _, _ := svc.Store.QueueRange(retry.TopicName, 0)
+		low, _, _ := svc.store.Backend.QueueRange(retry.TopicName, 0)
 		h.passed[groupQueue{group, retry.TopicName, 0}] = low
 		svc.clients.Offsets.Commit([]byte(group), []byte(retry.TopicName), 0, low)
 	}
 
-	d := node.RetryDraft(r)
+	d := msgstore.RetryDraft(r)
 	d.Replace(names.PropRetryTopic, topic)
 	d.Topic = retry.TopicName
 	d.V2 = len(d.Topic) > message.MaxTopicBytesV1
 	d.ReconsumeTimes = times
 	d.StoreHost = svc.StoreHost
-	if no := svc.StoreInternal(&d); no != nil {
+	if no := svc.store.StoreInternal(&d); no != nil {
 		return errors.New(no.Remark)
 	}
 	h.copied++
@@ -288,7 +288,7 @@ const originalsPerKey = 1024
 // original finds the message in topic that a retry was copied from.
 func (h *Inheritance) original(topic string, retry *message.Record) (id int32, offset int64, ok bool) {
 	key := retry.Properties.Get(message.PropUniqKey)
-	found, _ := h.Svc.Store.QueryKey(topic, string(key), originalsPerKey, 0, math.MaxInt64) // there may be no index
+	found, _ := h.Svc.store.QueryKey(topic, string(key), originalsPerKey, 0, math.MaxInt64) // there may be no index
 	for _, pos := range found {
 		r, _ := h.Svc.meta.Lookup(pos) // it may have expired
 		r.Each(func(rec []byte) {
@@ -298,7 +298,7 @@ func (h *Inheritance) original(topic string, retry *message.Record) (id int32, o
 			}
 			same := bytes.Equal(m.Properties.Get(message.PropUniqKey), key) && bytes.Equal(m.Body, retry.Body)
 			// The index also has the messages of an earlier topic of this name.
-			entries, _ := h.Svc.Store.Entries(topic, m.QueueID, m.QueueOffset, 1)
+			entries, _ := h.Svc.store.Backend.Entries(topic, m.QueueID, m.QueueOffset, 1)
 			if same && len(entries) == 1 && entries[0].Offset == pos {
 				id = m.QueueID
 				offset = m.QueueOffset
@@ -319,7 +319,7 @@ func (h *Inheritance) save() error {
 	if len(h.open) == 0 && len(h.passed) == 0 {
 		return nil
 	}
-	if !svc.Writes() {
+	if !svc.lead.Writes() {
 		return errors.New("another node leads")
 	}
 
@@ -391,9 +391,4 @@ func (h *Inheritance) lines(q groupQueue, open map[int64]int32) []byte {
 		}
 	}
 	return text
-}
-
-// Inheriting reports whether InheritPops is running, so that some open messages may not be known yet.
-func (svc *Service) Inheriting() bool {
-	return svc.searching.Load()
 }

@@ -11,7 +11,8 @@ import (
 
 	"rmq/broker/internal/addon/receive/lite"
 	"rmq/broker/internal/addon/receive/pop"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/env"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/tables"
 	"rmq/engine"
@@ -95,7 +96,7 @@ func (s *liteTopics) dir() string {
 
 // readDirs returns the names of those subdirectories.
 func (s *liteTopics) readDirs() *topicdirs.Names {
-	dirs, err := topicdirs.Read(s.svc.Env.FS, s.dir())
+	dirs, err := topicdirs.Read(s.svc.FS, s.dir())
 	if err != nil {
 		s.svc.Log.Warn("cannot list the indexes of lite topics", "dir", s.dir(), "err", err)
 	}
@@ -106,7 +107,7 @@ func (s *liteTopics) readDirs() *topicdirs.Names {
 func (s *liteTopics) run(ctx context.Context) error {
 	s.match()
 	s.removeStrays()
-	node.Every(ctx, litePeriod, func() {
+	env.Every(ctx, litePeriod, func() {
 		s.match()
 		s.sweep()
 	})
@@ -167,12 +168,12 @@ func (s *liteTopics) match() {
 // start opens the index of a parent and starts its goroutine.
 func (s *liteTopics) start(topic string) *liteParent {
 	svc := s.svc
-	svc.Store.Watch(topic, lite.Queue)
-	svc.Store.Watch(topic, format.ExpiryQueue)
+	svc.store.Watch(topic, lite.Queue)
+	svc.store.Watch(topic, format.ExpiryQueue)
 	x := lite.Open(lite.Options{
-		Store:  svc.Sound(),
+		Store:  svc.store,
 		Topic:  topic,
-		FS:     svc.Env.FS,
+		FS:     svc.FS,
 		Dir:    path.Join(s.dir(), s.dirs().Name(topic)),
 		Clock:  svc.Clock,
 		Logger: svc.Log,
@@ -197,8 +198,8 @@ func (s *liteTopics) start(topic string) *liteParent {
 func (s *liteTopics) stop(topic string, p *liteParent, end func() error) {
 	p.group.Cancel()
 	_ = p.group.Wait() // Run logs its errors and goes on
-	s.svc.Store.Unwatch(topic, lite.Queue)
-	s.svc.Store.Unwatch(topic, format.ExpiryQueue)
+	s.svc.store.Unwatch(topic, lite.Queue)
+	s.svc.store.Unwatch(topic, format.ExpiryQueue)
 	if err := end(); err != nil {
 		s.svc.Log.Warn("the index of lite topics was not closed: the next start reads more of the log",
 			"topic", topic, "err", err)
@@ -227,10 +228,10 @@ func (s *liteTopics) reset(topics []string) {
 func (s *liteTopics) removeStrays() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	entries, _ := s.svc.Env.FS.ReadDir(s.dir()) // most stores have no such directory
+	entries, _ := s.svc.FS.ReadDir(s.dir()) // most stores have no such directory
 	for _, e := range entries {
 		if (*s.parents.Load())[s.dirs().Topic(e.Name())] == nil {
-			_ = s.svc.Env.FS.RemoveAll(path.Join(s.dir(), e.Name())) // the next start tries again
+			_ = s.svc.FS.RemoveAll(path.Join(s.dir(), e.Name())) // the next start tries again
 		}
 	}
 }
@@ -238,10 +239,10 @@ func (s *liteTopics) removeStrays() {
 // AppendExpiry stores a record that expires lite topics of a parent. It does nothing unless this node writes tables.
 func (s *liteTopics) AppendExpiry(topic string, body []byte) {
 	svc := s.svc
-	if !svc.Writes() {
+	if !svc.lead.Writes() {
 		return
 	}
-	d := node.Draft{Message: message.Message{
+	d := msgstore.Draft{Message: message.Message{
 		Topic:         topic,
 		QueueID:       format.ExpiryQueue,
 		Body:          body,
@@ -250,7 +251,7 @@ func (s *liteTopics) AppendExpiry(topic string, body []byte) {
 		BornHost:      svc.StoreHost,
 		StoreHost:     svc.StoreHost,
 	}}
-	if no := svc.StoreInternal(&d); no != nil {
+	if no := svc.store.StoreInternal(&d); no != nil {
 		svc.Log.Warn("lite topics have expired and cannot be deleted now, trying again",
 			"topic", topic, "why", no.Remark)
 	}
@@ -352,7 +353,7 @@ func (s *liteTopics) sweep() {
 		return
 	}
 
-	if svc.Writes() {
+	if svc.lead.Writes() {
 		for _, q := range svc.Pops.Table.All() {
 			if p := parents[q.Topic]; p != nil && q.IsLite() {
 				s.sweepQueue(p.Index, q)

@@ -25,8 +25,8 @@ const (
 	maxLiteTopK  = 100
 )
 
-// AboutLiteTopics adds totals to the runtime information.
-func (svc *Service) AboutLiteTopics(t map[string]string) {
+// Describe adds totals to the runtime information.
+func (svc *Service) Describe(t map[string]string) {
 	svc.Lites.match()
 	behind := int64(0)
 	for _, parent := range *svc.Lites.parents.Load() {
@@ -74,7 +74,7 @@ func (svc *Service) brokerLiteInfo(x *rpc.Exchange, _ *rpc.NoHeader) error {
 		MaxLmqNum:             -1,
 		CurrentLmqNum:         int64(svc.Lites.Count()),
 		LiteSubscriptionCount: int64(subscriptions),
-		CqTableSize:           int64(svc.Store.Stats().Queues),
+		CqTableSize:           int64(svc.store.Stats().Queues),
 		EventMapSize:          int64(clients),
 		TopicMeta:             map[string]int64{},
 		GroupMeta:             svc.LiteGroups(),
@@ -142,7 +142,7 @@ func (svc *Service) liteTopicInfo(x *rpc.Exchange, h *protocol.LiteTopicHeader) 
 		info.ShardingToBroker = true
 		info.TopicOffset.MinOffset = first.Number
 		info.TopicOffset.MaxOffset = last.Number + 1
-		info.TopicOffset.LastUpdateTimestamp = svc.StoreTime(h.ParentTopic, lite.Queue, last.Offset, 0)
+		info.TopicOffset.LastUpdateTimestamp = svc.store.StoreTimeOr(h.ParentTopic, lite.Queue, last.Offset, 0)
 	}
 	if h.Newest > 0 {
 		if info.Offsets, err = newestOffsets(index, id, min(int(h.Newest), maxLiteListed)); err != nil {
@@ -451,7 +451,7 @@ func (svc *Service) describeLiteTopic(info *protocol.LiteGroupInfo, x *lite.Inde
 	open := svc.Lites.tally(b, id)
 	if lag, ok := lagIn(x, id, open); ok {
 		info.TotalLagCount = lag.count
-		info.EarliestUnconsumedTimestamp = svc.StoreTime(b.Topic, lite.Queue, lag.oldest, -1)
+		info.EarliestUnconsumedTimestamp = svc.store.StoreTimeOr(b.Topic, lite.Queue, lag.oldest, -1)
 	}
 
 	end := last.Number + 1
@@ -462,7 +462,7 @@ func (svc *Service) describeLiteTopic(info *protocol.LiteGroupInfo, x *lite.Inde
 	}
 	consumed, found, _ := x.Seek(id, offsets.ConsumerOffset-1)
 	if found && consumed.Number < offsets.ConsumerOffset {
-		offsets.LastTimestamp = svc.StoreTime(b.Topic, lite.Queue, consumed.Offset, 0)
+		offsets.LastTimestamp = svc.store.StoreTimeOr(b.Topic, lite.Queue, consumed.Offset, 0)
 	}
 	info.LiteTopicOffsetWrapper = offsets
 }
@@ -471,11 +471,11 @@ func (svc *Service) describeLiteTopic(info *protocol.LiteGroupInfo, x *lite.Inde
 func (svc *Service) describeLags(b lite.Binding, lags []liteLag) []protocol.LiteLag {
 	all := []protocol.LiteLag{}
 	for _, lag := range lags {
-		rec, _ := svc.RecordAt(b.Topic, lite.Queue, lag.oldest)
+		rec, _ := svc.store.RecordAt(b.Topic, lite.Queue, lag.oldest)
 		if rec == nil {
 			continue // retention has just removed it, or it cannot be read
 		}
-		stored := svc.StoreTime(b.Topic, lite.Queue, lag.oldest, -1)
+		stored := svc.store.StoreTimeOr(b.Topic, lite.Queue, lag.oldest, -1)
 		all = append(all, protocol.LiteLag{
 			LiteTopic:                   string(LiteTopicOf(rec)),
 			LagCount:                    lag.count,

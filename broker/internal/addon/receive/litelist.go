@@ -28,7 +28,7 @@ func (svc *Service) listLiteTopics(info *protocol.ParentTopicInfo, x *lite.Index
 			info.LiteTopics = append(info.LiteTopics, protocol.ListedLiteTopic{
 				Name:          name,
 				Messages:      last.Number + 1 - first.Number,
-				LastTimestamp: svc.StoreTime(h.Topic, lite.Queue, last.Offset, 0),
+				LastTimestamp: svc.store.StoreTimeOr(h.Topic, lite.Queue, last.Offset, 0),
 			})
 		}
 	}
@@ -50,7 +50,7 @@ func (svc *Service) listLiteTopics(info *protocol.ParentTopicInfo, x *lite.Index
 			info.MoreLiteTopics = true
 			return
 		}
-		rec, _ := svc.RecordAt(h.Topic, lite.Queue, last)
+		rec, _ := svc.store.RecordAt(h.Topic, lite.Queue, last)
 		if rec == nil {
 			continue // retention has just removed it, or it cannot be read
 		}

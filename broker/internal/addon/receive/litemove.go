@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"rmq/broker/internal/addon/receive/lite"
-	"rmq/broker/internal/addon/receive/pop"
+	"rmq/broker/internal/core/clients"
 	"rmq/broker/internal/core/reject"
 	"rmq/remoting/protocol"
 )
@@ -15,7 +15,7 @@ const liteMoveBatch = 20_000
 // MoveAll moves a group in every lite topic of its parent, including those that no member subscribes to now.
 func (s *liteTopics) MoveAll(
 	b lite.Binding,
-	target func(id lite.ID, from pop.Position) (to pop.Position, moves bool),
+	target func(id lite.ID, from clients.Position) (to clients.Position, moves bool),
 ) error {
 	x, err := s.wholeIndex(b.Topic)
 	if err != nil {
@@ -62,13 +62,13 @@ func (s *liteTopics) wholeIndex(topic string) (*lite.Index, error) {
 }
 
 // PositionOf returns the progress of a group in one lite topic.
-func (s *liteTopics) PositionOf(b lite.Binding, id lite.ID) pop.Position {
+func (s *liteTopics) PositionOf(b lite.Binding, id lite.ID) clients.Position {
 	k := liteKey(b, id)
 	if q := s.svc.Pops.Table.Find(k); q != nil {
 		return q.Position()
 	}
 	next, _ := s.svc.Pops.Table.Position(k)
-	return pop.Position{Next: next}
+	return clients.Position{Next: next}
 }
 
 // FirstUnconsumed returns the oldest offset of the parent that a group has not consumed in any lite topic.

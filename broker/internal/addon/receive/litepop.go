@@ -8,7 +8,7 @@ import (
 
 	"rmq/broker/internal/addon/receive/lite"
 	"rmq/broker/internal/addon/receive/pop"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/rpc"
 	"rmq/internal/disk/evidence"
@@ -112,9 +112,9 @@ func (p *liteCall) Run() {
 
 	x := svc.Lites.Index(p.reader.Topic)
 	switch {
-	case !svc.Writes():
+	case !svc.lead.Writes():
 		// A new leader must read the positions and subscriptions first.
-		p.refuseWith(reject.Of(node.ErrNotWriting))
+		p.refuseWith(reject.Of(lead.ErrNotWriting))
 		return
 	case x == nil || svc.Lites.stopping.Load():
 		p.refuseWith(reject.New(protocol.ResponsePollingTimeout, "the topic is gone, or the broker is shutting down"))
@@ -139,7 +139,7 @@ func (p *liteCall) Run() {
 	if !p.reserve(func() bool { return true }, p.Wake) {
 		return
 	}
-	reading := svc.AwaitRead(p.conn)
+	reading := svc.store.AwaitRead(p.conn)
 	defer reading.End()
 	if !p.fitInto(&reading) {
 		return
@@ -279,7 +279,7 @@ func (p *liteCall) fresh(
 		}
 
 		// The index of a new leader may not have noticed yet that its log was cut.
-		_, high, _ := p.s.svc.Store.QueueRange(q.Topic, q.ID)
+		_, high, _ := p.s.svc.store.QueueRange(q.Topic, q.ID)
 		replaced := rec != nil && lite.IDOf(LiteTopicOf(rec)) != q.Lite
 		if m.Offset >= high || replaced {
 			return records, fmt.Errorf("message %d of %s is not the one that the index of lite topics has",
@@ -291,7 +291,7 @@ func (p *liteCall) fresh(
 		}
 		t.Next = m.Offset + 1
 		if rec == nil {
-			p.s.svc.Missed(evidence.MoveOffset, q.Group, q.Topic, q.ID, m.Offset, 1)
+			p.s.svc.store.Missed(evidence.MoveOffset, q.Group, q.Topic, q.ID, m.Offset, 1)
 			continue
 		}
 		t.Offsets = append(t.Offsets, m.Offset)

@@ -2,8 +2,9 @@ package receive
 
 import (
 	"rmq/broker/internal/addon/receive/lite"
+	"rmq/broker/internal/core/lead"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/names"
-	"rmq/broker/internal/core/node"
 	"rmq/broker/internal/core/reject"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -11,10 +12,10 @@ import (
 
 // Reopen gives a message, or the original of a dead letter, to a group of lite topics once more. Such a group reads no
 // retry topic, because the message must reach the subscribers of its lite topic. d is the draft of the retry.
-func (s *liteTopics) Reopen(g *protocol.SubscriptionGroupConfig, d *node.Draft) error {
+func (s *liteTopics) Reopen(g *protocol.SubscriptionGroupConfig, d *msgstore.Draft) error {
 	b := lite.Binding{Group: g.GroupName, Topic: g.LiteParent()}
-	if !s.svc.Writes() {
-		return node.ErrNotWriting
+	if !s.svc.lead.Writes() {
+		return lead.ErrNotWriting
 	}
 	x, err := s.wholeIndex(b.Topic)
 	if err != nil {
@@ -40,11 +41,11 @@ func (s *liteTopics) Reopen(g *protocol.SubscriptionGroupConfig, d *node.Draft) 
 	q.Reopen(offset)
 	q.Turn.Unlock()
 	s.offer(q)
-	return reject.UnlessStored(s.svc.PersistProgress())
+	return reject.UnlessStored(s.svc.progress.PersistProgress())
 }
 
 // originOf returns the offset in the parent at which the message of d was first stored, if the log still has it.
-func (s *liteTopics) originOf(parent string, d *node.Draft) (offset int64, found bool) {
+func (s *liteTopics) originOf(parent string, d *msgstore.Draft) (offset int64, found bool) {
 	id, err := message.ParseID(string(d.Properties.Get(names.PropOriginMessageID)))
 	if err != nil {
 		return 0, false

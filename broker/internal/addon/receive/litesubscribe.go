@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"rmq/broker/internal/addon/receive/lite"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/rpc"
 	"rmq/engine"
@@ -40,8 +40,8 @@ func (svc *Service) liteParent(topic string) (*lite.Index, error) {
 
 // liteGroup returns the group of a client that consumes lite topics. A group created here is bound to topic.
 func (svc *Service) liteGroup(name, topic, client string) (*protocol.SubscriptionGroupConfig, error) {
-	if !svc.Writes() {
-		return nil, node.ErrNotWriting
+	if !svc.lead.Writes() {
+		return nil, lead.ErrNotWriting
 	}
 	if strings.TrimSpace(client) == "" || len(client) > maxLiteClientBytes {
 		return nil, reject.Invalidf("the id of the client has %d bytes or is blank, use 1 to %d", len(client), maxLiteClientBytes)
@@ -222,8 +222,8 @@ func (s *liteTopics) starts(
 func (s *liteTopics) catchUp(x *lite.Index) error {
 	ctx, cancel := context.WithTimeout(context.Background(), liteCatchUp)
 	defer cancel()
-	visible := s.svc.Store.Stats().Visible
-	if err := s.svc.Store.WaitDispatchedPos(ctx, visible); err != nil {
+	visible := s.svc.store.Stats().Visible
+	if err := s.svc.store.WaitDispatchedPos(ctx, visible); err != nil {
 		return err
 	}
 	return x.CatchUp(ctx)
@@ -244,7 +244,7 @@ func (s *liteTopics) startOffset(
 	case o.Type == protocol.OffsetByPolicy && o.Value == protocol.PolicyMax:
 		return end, nil
 	case o.Type == protocol.OffsetByTime:
-		return s.svc.OffsetByTime(topic, lite.Queue, o.Value, engine.LowerBound)
+		return s.svc.store.OffsetByTime(topic, lite.Queue, o.Value, engine.LowerBound)
 	case o.Type == protocol.OffsetByTail:
 		last, _ := x.Last(id)
 		number = last.Number + 1 - o.Value

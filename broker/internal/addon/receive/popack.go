@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"rmq/broker/internal/addon/receive/pop"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/rpc"
 	"rmq/broker/internal/core/tables"
@@ -42,7 +42,7 @@ const ReceiptStep = 4
 // receiptTime returns the last time up to ms that this master may put into a receipt. A master that was replaced unseen has other
 // messages at the same offsets. If the two shared a receipt, its acknowledgement would end either message.
 func (svc *Service) receiptTime(ms int64) int64 {
-	masters := svc.Role().Epoch / ha.PromotionStep
+	masters := svc.lead.Role().Epoch / ha.PromotionStep
 	return ms - (ms-masters)%ReceiptStep
 }
 
@@ -55,7 +55,7 @@ type delivery struct {
 
 // delivered finds the message that h refers to.
 func (svc *Service) delivered(h *protocol.AckMessageHeader) (d delivery, err error) {
-	if no := svc.Pops.NotReady(); no != nil {
+	if no := svc.lead.NotReady(); no != nil {
 		return d, reject.Errorf(protocol.ResponseServiceNotAvailable, "%s", no.Remark)
 	}
 	if d.taken, err = Receipt(h.ExtraInfo); err != nil {
@@ -95,10 +95,10 @@ func (svc *Service) saveState(s *tables.Saver) error {
 	led := svc.Pops.led.Load()
 	err := s.Save()
 	switch {
-	case !svc.Writes(): // another node leads by now, and may lack the changes
-		return node.ErrNotWriting
+	case !svc.lead.Writes(): // another node leads by now, and may lack the changes
+		return lead.ErrNotWriting
 	case svc.Pops.led.Load() != led: // this node has resigned meanwhile, and has read its tables again without them
-		return node.ErrNotWriting
+		return lead.ErrNotWriting
 	case err == nil || reject.Stored(err):
 		return nil
 	case errors.Is(err, engine.ErrIndeterminate), errors.Is(err, engine.ErrBusy), reject.InLog(err):
@@ -137,7 +137,7 @@ func (svc *Service) batchAck(x *rpc.Exchange, _ *rpc.NoHeader) error {
 	if err := protocol.DecodeBody(x.Req.Body, &b); err != nil {
 		return fmt.Errorf("messages to acknowledge: %w", err)
 	}
-	if no := svc.Pops.NotReady(); no != nil {
+	if no := svc.lead.NotReady(); no != nil {
 		return reject.Errorf(protocol.ResponseServiceNotAvailable, "%s", no.Remark)
 	}
 

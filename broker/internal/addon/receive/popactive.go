@@ -97,7 +97,7 @@ func (p *popCall) finished(q *pop.Queue) bool {
 	svc := p.s.svc
 	low := q.Low()
 	atEnd := func() bool {
-		_, high, _ := svc.Store.QueueRange(q.Topic, q.ID)
+		_, high, _ := svc.store.QueueRange(q.Topic, q.ID)
 		return high == low
 	}
 	if !atEnd() || svc.clients.Offsets.HasReset(q.Group, q.Topic, q.ID) {

@@ -9,15 +9,13 @@ import (
 	"time"
 
 	"rmq/broker/internal/core/metadata"
+	"rmq/broker/internal/core/names"
 	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/rpc"
 	"rmq/broker/internal/core/tables"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
-
-// ModesName is the document with the groups that pop. Apache's file has the same name and form.
-const ModesName = "messageRequestMode"
 
 // requestModes records, by topic and group, whether members pull or pop. It applies to clients that leave the choice
 // to the broker. Safe for concurrent use.
@@ -32,7 +30,7 @@ func newRequestModes(log tables.MetaLog) *requestModes {
 	m := &requestModes{}
 	m.saver = tables.Saver{
 		Log:    log,
-		Name:   ModesName,
+		Name:   names.ModesName,
 		Encode: m.encode,
 	}
 	return m
@@ -45,7 +43,7 @@ func (m *requestModes) encode() []byte {
 }
 
 func (m *requestModes) load() error {
-	return m.saver.Log.Load(ModesName, m.read)
+	return m.saver.Log.Load(names.ModesName, m.read)
 }
 
 // read replaces the modes with those in a document.

@@ -38,7 +38,7 @@ func (s *PopState) toDeadLetters(d delivery) error {
 
 // BuryFailed moves messages that have failed too often to the dead letters.
 func (s *PopState) BuryFailed() {
-	if !s.svc.Writes() {
+	if !s.svc.lead.Writes() {
 		return
 	}
 	for _, q := range s.Table.All() {
@@ -47,7 +47,7 @@ func (s *PopState) BuryFailed() {
 		}
 		s.progress(q)
 		if err := s.save(); err != nil {
-			s.svc.StoreTrouble.Log(s.svc.Log, "the move of failed messages to the dead letters is not saved, trying again",
+			s.svc.store.Trouble.Log(s.svc.Log, "the move of failed messages to the dead letters is not saved, trying again",
 				"err", err)
 		}
 	}
@@ -80,7 +80,7 @@ func (s *PopState) giveUp(q *pop.Queue, m pop.Again) bool {
 // setAside lets the other messages of a queue pass one that cannot be handled now.
 func (s *PopState) setAside(q *pop.Queue, offset int64, why error) {
 	q.SetAside(offset, s.Now().Add(PopAside).UnixMilli())
-	s.svc.StoreTrouble.Log(s.svc.Log, "a message of a pop consumer group is deferred, and later ones overtake it",
+	s.svc.store.Trouble.Log(s.svc.Log, "a message of a pop consumer group is deferred, and later ones overtake it",
 		"group", q.Group, "topic", q.Topic, "queue", q.ID, "offset", offset, "err", why)
 }
 
@@ -92,7 +92,7 @@ func (s *PopState) Bury(q *pop.Queue, offset int64, times int32) error {
 		return err
 	}
 	if rec == nil {
-		svc.Missed(evidence.DropWaiting, q.Group, q.Topic, q.ID, offset, 1)
+		svc.store.Missed(evidence.DropWaiting, q.Group, q.Topic, q.ID, offset, 1)
 		return nil
 	}
 	var m message.Record

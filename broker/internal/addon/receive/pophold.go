@@ -188,7 +188,7 @@ func (s *popHolds) watch(p *popCall) *heldTopic {
 		s.topics[p.h.Topic] = t
 	}
 	for ; t.watched < p.filter.Topic.ReadQueueNums; t.watched++ {
-		s.svc.Store.Watch(p.h.Topic, t.watched)
+		s.svc.store.Watch(p.h.Topic, t.watched)
 	}
 	t.idle = 0
 	return t
@@ -203,7 +203,7 @@ func (p *popCall) more() bool {
 		if p.s.isPulled(p.h.ConsumerGroup, p.h.Topic, id) {
 			continue
 		}
-		_, high, _ := p.s.svc.Store.QueueRange(p.h.Topic, id)
+		_, high, _ := p.s.svc.store.QueueRange(p.h.Topic, id)
 		q := p.s.Table.Find(p.key(id))
 		if q == nil {
 			// The group has not begun in this queue. A pop must run to begin it; a notification needs a message.
@@ -254,7 +254,7 @@ func (s *popHolds) offer(q *pop.Queue, ordered bool) {
 	}
 
 	pops := s.svc.Pops
-	if _, high, _ := s.svc.Store.QueueRange(q.Topic, q.ID); pops.advance(q, pops.Now()) || high > q.Next() {
+	if _, high, _ := s.svc.store.QueueRange(q.Topic, q.ID); pops.advance(q, pops.Now()) || high > q.Next() {
 		blocked := q.Blocked()
 		s.wake(q.Topic, q.Group, func(p *popCall) bool { return wants(p) && (!p.h.Order || !blocked) })
 	}
@@ -358,7 +358,7 @@ func (s *popHolds) sweep(now time.Time) {
 		t.idle++
 		if len(t.groups) == 0 && t.idle > popIdleSweeps {
 			for id := range t.watched {
-				s.svc.Store.Unwatch(name, id)
+				s.svc.store.Unwatch(name, id)
 			}
 			delete(s.topics, name)
 		}
@@ -384,7 +384,7 @@ func (s *popHolds) close() {
 			all = append(all, waiting...)
 		}
 		for id := range t.watched {
-			s.svc.Store.Unwatch(name, id)
+			s.svc.store.Unwatch(name, id)
 		}
 	}
 	clear(s.topics)

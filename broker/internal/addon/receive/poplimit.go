@@ -46,7 +46,7 @@ func (s *PopState) CountOpen() {
 	limit := s.svc.Conf().MaxUnacked
 	full := map[string]int{}
 	total := 0
-	if (limit > 0 || s.svc.Memory.Limit > 0) && s.svc.Leads() {
+	if (limit > 0 || s.svc.Memory.Limit > 0) && s.svc.lead.Leads() {
 		for _, q := range s.Table.All() {
 			open := q.Open()
 			full[q.Group] += open

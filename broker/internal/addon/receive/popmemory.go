@@ -2,7 +2,7 @@ package receive
 
 import (
 	"rmq/broker/internal/addon/receive/pop"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/rpc"
 	"rmq/internal/base/memory"
@@ -16,13 +16,13 @@ var unread = reject.New(protocol.ResponsePollingTimeout, "responses wait to be r
 func (p *popCall) takeMemory(onCold bool) (r memory.Reading, ok bool) {
 	svc := p.s.svc
 	switch {
-	case svc.Backlogged(p.conn):
+	case svc.store.Backlogged(p.conn):
 	case onCold && p.readsCold(): // the bucket has buffers of its own, and may take long
 		r.Room = max(svc.Memory.ResponseRoom(), memory.SmallResponse)
 	case onCold:
-		r = svc.AwaitRead(p.conn)
+		r = svc.store.AwaitRead(p.conn)
 	default:
-		if r, ok = svc.BeginRead(p.conn, p.next); !ok {
+		if r, ok = svc.store.BeginRead(p.conn, p.next); !ok {
 			p.cold = true
 			svc.mux.Executors[rpc.FamilyCold].Offer(p)
 			return r, false
@@ -34,7 +34,7 @@ func (p *popCall) takeMemory(onCold bool) (r memory.Reading, ok bool) {
 // fitInto limits this run to its memory. It responds and returns false if the client has to read first: the messages would be
 // invisible while they wait behind others.
 func (p *popCall) fitInto(r *memory.Reading) bool {
-	if r.Room == 0 || p.s.svc.Backlogged(p.conn) {
+	if r.Room == 0 || p.s.svc.store.Backlogged(p.conn) {
 		r.End()
 		p.refuseWith(unread)
 		return false
@@ -44,16 +44,16 @@ func (p *popCall) fitInto(r *memory.Reading) bool {
 }
 
 // next yields the messages with which the call may begin in each queue.
-func (p *popCall) next(yield func(node.Queued) bool) {
+func (p *popCall) next(yield func(msgstore.Queued) bool) {
 	for _, id := range p.ids {
-		m := node.Queued{Topic: p.h.Topic, Queue: id}
-		m.Offset, _, _ = p.s.svc.Store.QueueRange(m.Topic, id)
+		m := msgstore.Queued{Topic: p.h.Topic, Queue: id}
+		m.Offset, _, _ = p.s.svc.store.Backend.QueueRange(m.Topic, id)
 		var again []pop.Again
 		if q := p.s.Table.Find(p.key(id)); q != nil {
 			m.Offset = q.Next()
 			again = q.Ready(1)
 		}
-		if !yield(m) || len(again) > 0 && !yield(node.Queued{Topic: m.Topic, Queue: id, Offset: again[0].Offset}) {
+		if !yield(m) || len(again) > 0 && !yield(msgstore.Queued{Topic: m.Topic, Queue: id, Offset: again[0].Offset}) {
 			return
 		}
 	}

@@ -101,7 +101,7 @@ func (svc *Service) popMessage(c *remoting.Conn, req *protocol.Command) *protoco
 func (svc *Service) servePop(call *popCall) *protocol.Command {
 	call.s = svc.Pops
 	call.began = time.Now()
-	if !svc.Settled() && call.relay() {
+	if !svc.lead.Settled() && call.relay() {
 		return nil
 	}
 	if no := call.check(); no != nil {
@@ -177,7 +177,7 @@ func (p *popCall) check() *reject.Error {
 	guard := &svc.meta.Users.Guard
 	p.poll = longpoll.New(p.conn, guard, guard.Rules(), p.began.Add(longpoll.Time(h.PollTime)))
 
-	if no := p.s.NotReady(); no != nil {
+	if no := p.s.svc.lead.NotReady(); no != nil {
 		return no
 	}
 	if h.MaxMsgNums > maxPop || h.MaxMsgNums < 1 {
@@ -237,10 +237,10 @@ func (p *popCall) Run() {
 	// The leader may have changed while the call was held.
 	svc.popping.Add(1)
 	defer svc.popping.Add(-1)
-	if !svc.Settled() && p.relay() {
+	if !svc.lead.Settled() && p.relay() {
 		return
 	}
-	if no := p.s.NotReady(); no != nil {
+	if no := p.s.svc.lead.NotReady(); no != nil {
 		p.refuseWith(no)
 		return
 	}
@@ -347,12 +347,12 @@ func (p *popCall) endEmpty(failure error) {
 // readsCold reports whether the group may be so far behind in a queue that it reads from the bucket.
 func (p *popCall) readsCold() bool {
 	svc := p.s.svc
-	return svc.Tier != nil && slices.ContainsFunc(p.ids, func(id int32) bool {
-		offset, _, _ := svc.Store.QueueRange(p.h.Topic, id)
+	return svc.store.Tier != nil && slices.ContainsFunc(p.ids, func(id int32) bool {
+		offset, _, _ := svc.store.Backend.QueueRange(p.h.Topic, id)
 		if q := p.s.Table.Find(p.key(id)); q != nil {
 			offset = max(offset, q.Low())
 		}
-		return svc.Cold(p.h.Topic, id, offset)
+		return svc.store.Cold(p.h.Topic, id, offset)
 	})
 }
 
@@ -404,7 +404,7 @@ func (p *popCall) save(reading *memory.Reading, onCold bool) bool {
 func (p *popCall) takeBack(no *reject.Error) {
 	p.body.release()
 	// If this node no longer leads, the next leader makes them due, see takeOver.
-	if p.wants == toTake && p.s.NotReady() == nil {
+	if p.wants == toTake && p.s.svc.lead.NotReady() == nil {
 		now := p.s.Now().UnixMilli()
 		for _, d := range p.given {
 			d.q.Change(d.offset, d.taken, now, true)
@@ -663,7 +663,7 @@ func (p *popCall) redelivery(q *pop.Queue, m pop.Again, last int32) ([]byte, err
 	case err != nil:
 		p.s.setAside(q, m.Offset, err)
 	case rec == nil:
-		p.s.svc.Missed(evidence.DropWaiting, q.Group, q.Topic, q.ID, m.Offset, 1)
+		p.s.svc.store.Missed(evidence.DropWaiting, q.Group, q.Topic, q.ID, m.Offset, 1)
 		q.Drop(m.Offset)
 	}
 	return rec, nil
@@ -697,7 +697,7 @@ func (p *popCall) fresh(
 	if p.filter.Screened() {
 		query.Match = nil // the user's tags must not move the group past the messages of others
 	}
-	err := p.s.svc.Read(r, &query)
+	err := p.s.svc.store.Read(r, &query)
 	p.screen.End(r)
 	// The records that were read before an error are still delivered.
 	if err != nil && r.Count() == 0 {
@@ -708,7 +708,7 @@ func (p *popCall) fresh(
 		return records, nil
 	case engine.ReadOffsetTooSmall, engine.ReadRemoving:
 		if p.wants == toTake {
-			p.s.svc.Missed(evidence.MoveOffset, q.Group, q.Topic, q.ID, t.Next, r.NextOffset-t.Next)
+			p.s.svc.store.Missed(evidence.MoveOffset, q.Group, q.Topic, q.ID, t.Next, r.NextOffset-t.Next)
 		}
 	}
 
@@ -843,34 +843,5 @@ func (p *popCall) refuseWith(no *reject.Error) {
 
 // record reads one message of a queue.
 func (s *PopState) record(q *pop.Queue, offset int64) ([]byte, error) {
-	return s.svc.RecordAt(q.Topic, q.ID, offset)
-}
-
-// RecordAt reads one message, nil if it is proven gone.
-func (svc *Service) RecordAt(topic string, id int32, offset int64) ([]byte, error) {
-	var r engine.ReadResult
-	defer r.Release()
-	err := svc.Read(&r, &engine.ReadQuery{
-		Topic:    topic,
-		QueueID:  id,
-		Offset:   offset,
-		MaxCount: 1,
-		MaxBytes: maxPopBytes,
-	})
-	if r.Count() == 0 {
-		inQueue := offset >= r.MinOffset && offset < r.MaxOffset
-		if err == nil && inQueue && r.NextOffset <= offset {
-			err = fmt.Errorf("message %d of %s/%d cannot be read: %s", offset, topic, id, r.Status)
-		}
-		return nil, err
-	}
-
-	var rec []byte
-	r.Each(func(one []byte) {
-		rec = slices.Clone(one)
-	})
-	if offsetOf(rec) != offset { // the message is gone, and the read has returned a later one
-		return nil, nil
-	}
-	return rec, nil
+	return s.svc.store.RecordAt(q.Topic, q.ID, offset)
 }

@@ -18,6 +18,7 @@ const (
 	maxRelayedPops = 1024
 	// relayedPoll bounds the wait at the leader. A message that is popped just as this node stops stays invisible.
 	relayedPoll = 3 * time.Second
+	popAgain    = 5 * time.Millisecond
 )
 
 // relay passes on a pop that this node cannot serve, and reports whether it will respond.
@@ -26,7 +27,7 @@ func (p *popCall) relay() bool {
 	// The leader takes a relayed request as a node's, and would not check the rights to the messages in such a topic.
 	unchecked := names.IsOfGroup(p.h.Topic) && svc.meta.Caller(p.conn, p.req).Limited()
 	own := p.h.OrderOfGroup || rpc.FromOwnClient(p.req)
-	moved := !own && svc.Forwards() && (svc.InOldRoutes() || svc.Leads())
+	moved := !own && svc.lead.Forwards() && (svc.lead.InOldRoutes() || svc.lead.Leads())
 	if !moved && p.req.GetString(rpc.ExtRelayed) == "" || unchecked {
 		return false
 	}
@@ -43,8 +44,8 @@ func (p *popCall) askLeader(ctx context.Context) error {
 	defer svc.relayedPops.Add(-1)
 	// The node that has relayed this pop is about to close its connection to a former leader. After a second hop the pop would
 	// stay at the new leader, and take messages that nobody gets.
-	if p.req.GetString(rpc.ExtRelayed) != "" && svc.Yielded() {
-		run.Sleep(ctx, rpc.LeaderPoll, nil) // the client pops again at once
+	if p.req.GetString(rpc.ExtRelayed) != "" && svc.lead.Yielded() {
+		run.Sleep(ctx, popAgain, nil) // the client pops again at once
 		p.refuseWith(pollingOver)
 		return nil
 	}
@@ -56,7 +57,7 @@ func (p *popCall) askLeader(ctx context.Context) error {
 	var own *reject.Error
 	forward := rpc.Forward{From: p.conn, Req: again, Timeout: relayedPoll + rpc.LeaderWait, Cancel: p.cancelRequest}
 	resp := svc.mux.AwaitLeader(forward, func() *protocol.Command {
-		own = cmp.Or(p.s.NotReady(), reject.New(protocol.ResponsePollingTimeout, "no message yet"))
+		own = cmp.Or(p.s.svc.lead.NotReady(), reject.New(protocol.ResponsePollingTimeout, "no message yet"))
 		return nil
 	})
 	if own != nil {

@@ -7,13 +7,11 @@ import (
 	"time"
 
 	"rmq/broker/internal/addon/receive/pop"
-	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/rpc"
 	"rmq/broker/internal/core/tablelog"
 	"rmq/broker/internal/core/tables"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting/protocol"
 )
 
 // PopName is the table of messages that groups have popped and not acknowledged, see package pop. It has no file.
@@ -66,7 +64,7 @@ func (s *PopState) Now() time.Time {
 
 // ClockStepped writes the due times again, by the new clock.
 func (s *PopState) ClockStepped() {
-	if s.NotReady() == nil {
+	if s.svc.lead.NotReady() == nil {
 		now, offset := s.svc.History.Steady()
 		s.Table.SetClockOffset(offset, now.UnixMilli()+offset)
 		_ = s.save() // the periodic save repeats it, and logs a failure
@@ -112,7 +110,7 @@ func (s *PopState) queue(
 		next, known = s.svc.clients.StartOf(group, topic, id)
 	}
 	if !known {
-		low, high, _ := s.svc.QueueRange(topic, id)
+		low, high, _ := s.svc.store.QueueRange(topic, id)
 		next = high
 		if fromFirst || s.svc.clients.BeginsAtZero(topic, id) {
 			next = low
@@ -208,19 +206,6 @@ func (s *PopState) lastDelivery(group string) int32 {
 	return 17
 }
 
-// NotReady returns a refusal unless this node leads and has read all that its predecessor wrote. A change to an
-// outdated table could reopen a message that was acknowledged at the predecessor.
-func (s *PopState) NotReady() *reject.Error {
-	switch {
-	case !s.svc.Leads():
-		return s.svc.NotLeading()
-	case !s.svc.Writes():
-		return reject.New(protocol.ResponseServiceNotAvailable,
-			"service not available now: this node has just begun to lead, ask again")
-	}
-	return nil
-}
-
 // takeOver is called when this node begins to lead, before it serves clients. The previous leader was alive when it
 // wrote its last record of this table, so only the answers from shortly before that are in doubt.
 func (s *PopState) takeOver() {
@@ -242,8 +227,8 @@ func (s *PopState) takeOver() {
 // lastWritten returns the time of the newest record of the table, in Unix milliseconds; 0 if there is none to read.
 func (s *PopState) lastWritten() int64 {
 	queue := s.svc.tables.Table(PopName).Queue()
-	_, high, _ := s.svc.Store.QueueRange(tablelog.Topic, queue)
-	rec, _ := s.svc.RecordAt(tablelog.Topic, queue, high-1) // without it, all deliveries are in doubt
+	_, high, _ := s.svc.store.QueueRange(tablelog.Topic, queue)
+	rec, _ := s.svc.store.RecordAt(tablelog.Topic, queue, high-1) // without it, all deliveries are in doubt
 	var m message.Record
 	if message.ParseRecord(rec, &m) != nil {
 		return 0
@@ -258,7 +243,7 @@ func (s *PopState) lastWritten() int64 {
 func (s *PopState) Confirm() {
 	taken := s.answered.Load()
 	received := taken != 0 && s.svc.Clock().Sub(time.UnixMilli(taken)).Abs() > PopAnswer
-	if !received || s.NotReady() != nil {
+	if !received || s.svc.lead.NotReady() != nil {
 		return
 	}
 	s.Table.Touch()
@@ -316,7 +301,7 @@ func (s *PopState) doubt(cs *popConn) {
 	cs.Pops = nil
 	cs.Mu.Unlock()
 
-	if s.NotReady() != nil { // the next leader doubts them: see takeOver
+	if s.svc.lead.NotReady() != nil { // the next leader doubts them: see takeOver
 		return
 	}
 	for _, r := range recent {

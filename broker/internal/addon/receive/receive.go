@@ -1,42 +1,45 @@
 package receive
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"rmq/broker/internal/addon/delay"
-	"rmq/broker/internal/addon/receive/lite"
-	"rmq/broker/internal/addon/receive/pop"
 	"rmq/broker/internal/core/clients"
+	"rmq/broker/internal/core/env"
 	"rmq/broker/internal/core/feature"
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/metadata"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/msgstore"
+	"rmq/broker/internal/core/names"
+	"rmq/broker/internal/core/produce"
+	"rmq/broker/internal/core/progress"
 	"rmq/broker/internal/core/pull"
-	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/rpc"
 	"rmq/broker/internal/core/tables"
 	"rmq/engine"
 	"rmq/internal/base/run"
 	"rmq/internal/wire/acl"
+	"rmq/message"
 	"rmq/remoting/protocol"
-	"rmq/replication"
 )
 
 // Service serves the consumers of RocketMQ 5: pops and acknowledgements, of queues and of lite topics.
 type Service struct {
 	feature.Base
-	*node.Node
-	mux     *rpc.Mux
-	tables  *tables.Log
-	meta    *metadata.Service
-	clients *clients.Service
-	delay   *delay.Service
-	pull    *pull.Service
+	*env.Env
+	lead     *lead.Lead
+	store    *msgstore.Store
+	mux      *rpc.Mux
+	tables   *tables.Log
+	meta     *metadata.Service
+	clients  *clients.Service
+	pull     *pull.Service
+	progress *progress.Service
+
+	Timer Timer // set it before the start
 
 	Conns       rpc.Slot[popConn]
 	Pops        *PopState
@@ -50,6 +53,12 @@ type Service struct {
 	searching   atomic.Bool // it is running
 }
 
+// Timer has the checkpoints of Apache's pops, which wait as timed messages. See package timer.
+type Timer interface {
+	Inherited(ctx context.Context, f func(r *message.Record)) (bool, error)
+	Settled() error
+}
+
 // popConn is the state of the pops of one connection.
 type popConn struct {
 	Mu     sync.Mutex
@@ -59,24 +68,29 @@ type popConn struct {
 	popPlaces int // of its waiting pops; guarded by the lock of popHolds
 }
 
-// New makes the feature and registers its tables.
+// New makes the feature and registers it with the tables, with sends, and with the progress of groups.
 func New(
-	n *node.Node,
+	e *env.Env,
+	l *lead.Lead,
+	store *msgstore.Store,
 	mux *rpc.Mux,
 	log *tables.Log,
 	meta *metadata.Service,
 	members *clients.Service,
-	delays *delay.Service,
 	pulls *pull.Service,
+	sends *produce.AddOns,
+	groups *progress.Service,
 ) *Service {
 	svc := &Service{
-		Node:    n,
-		mux:     mux,
-		tables:  log,
-		meta:    meta,
-		clients: members,
-		delay:   delays,
-		pull:    pulls,
+		Env:      e,
+		lead:     l,
+		store:    store,
+		mux:      mux,
+		tables:   log,
+		meta:     meta,
+		clients:  members,
+		pull:     pulls,
+		progress: groups,
 	}
 	svc.Conns = rpc.NewSlot(svc.mux, func(*rpc.Conn) *popConn { return &popConn{} })
 	svc.Pops = newPopState(svc)
@@ -84,7 +98,10 @@ func New(
 	svc.Lites = newLiteTopics(svc)
 	svc.modes = newRequestModes(svc.tables)
 	svc.meta.OnEmptied = svc.Lites.reset
-	svc.meta.OnGone = svc.ForgetConsumers
+	sends.AdmitLite = svc.Lites.Admit
+	sends.RetryLite = svc.Lites.Reopen
+	groups.Pops = popTracker{svc.Pops}
+	groups.Lites = liteTracker{svc.Lites}
 
 	svc.tables.Register(tables.Spec{
 		Name:       PopName,
@@ -97,7 +114,7 @@ func New(
 		LossEffect: "pop consumer groups go back to their committed offsets: messages come again, none is skipped",
 	})
 	svc.tables.Register(tables.Spec{
-		Name:      ModesName,
+		Name:      names.ModesName,
 		Queue:     9,
 		Apply:     func(text []byte, _ bool) error { return svc.modes.adopt(text) },
 		Saver:     func() *tables.Saver { return &svc.modes.saver },
@@ -157,7 +174,7 @@ func (svc *Service) Load() error {
 
 // Run implements [feature.Feature].
 func (svc *Service) Run(g *run.Group) {
-	node.GoEvery(g, "failed pops", popBuryPeriod, func() {
+	env.GoEvery(g, "failed pops", popBuryPeriod, func() {
 		svc.Pops.BuryFailed()
 		svc.Pops.CountOpen()
 		svc.Pops.Confirm()
@@ -171,12 +188,12 @@ func (svc *Service) Arrive(a *engine.Arrival) (waiting bool) {
 	return svc.PopHolds.arrive(a)
 }
 
-// TakeOver implements [feature.Feature].
-func (svc *Service) TakeOver(replication.Status) {
+// Lead implements [feature.Feature].
+func (svc *Service) Lead(*lead.Term) {
 	// A request may have outlasted an earlier lead. The log has overtaken its lines, which would undo later changes.
 	// A node that only begins a new epoch has followed nobody, and requests wait for its lines.
 	for name, take := range map[string]func() []byte{PopName: svc.Pops.Table.Changes, liteName: svc.Lites.subs.Changes} {
-		if !svc.Writes() && len(take()) > 0 {
+		if !svc.lead.Writes() && len(take()) > 0 {
 			svc.tables.Rewrite(name)
 		}
 	}
@@ -184,8 +201,8 @@ func (svc *Service) TakeOver(replication.Status) {
 }
 
 // RoleChanged implements [feature.Feature].
-func (svc *Service) RoleChanged(st replication.Status) {
-	if st.Role == replication.Leader {
+func (svc *Service) RoleChanged(st lead.Role) {
+	if st.IsLeader() {
 		svc.Tasks.TryGo("inherit pops", svc.InheritPops)
 	} else {
 		svc.Lites.Release()
@@ -224,45 +241,4 @@ func (svc *Service) CheckIndexes() (repaired int, err error) {
 		err = errors.Join(err, bad)
 	}
 	return repaired, err
-}
-
-// PersistProgress returns when the progress and the subscriptions of all groups survive a power cut. Clients get less
-// in some modes, but a response to an administrator guarantees it in all. If only other nodes lack the changes, the
-// error is one for which [reject.Stored] is true.
-func (svc *Service) PersistProgress() error {
-	errs := []error{
-		svc.Pops.Saver.Save(),
-		svc.Lites.saver.Save(),
-		svc.clients.Offsets.Save(),
-	}
-	if !svc.Writes() {
-		return node.ErrNotWriting // another node leads by now, and may lack the changes
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), svc.Conf().SlaveTimeout)
-	defer cancel()
-	errs = append(errs, svc.tables.Persist(ctx))
-
-	failed := slices.IndexFunc(errs, func(err error) bool {
-		return reject.UnlessStored(err) != nil
-	})
-	if failed >= 0 {
-		return errs[failed]
-	}
-	return cmp.Or(errs...)
-}
-
-// ForgetConsumers drops the offsets, deliveries, subscriptions and statistics that groups have in deleted topics.
-func (svc *Service) ForgetConsumers(gone map[string]bool) {
-	svc.clients.Offsets.RemoveIf(func(g *clients.GroupOffsets) bool {
-		return gone[g.Topic]
-	})
-	svc.Pops.Table.Remove(func(k pop.Key) bool {
-		return gone[k.Topic]
-	})
-	svc.Lites.Drop(func(binding lite.Binding) bool {
-		return gone[binding.Topic]
-	})
-	svc.Stats.RemoveGroups(func(topic, _ string) bool {
-		return gone[topic]
-	})
 }

@@ -10,8 +10,8 @@ import (
 
 	"rmq/broker/internal/addon/tiering/tier"
 	"rmq/broker/internal/core/conf"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/names"
-	"rmq/broker/internal/core/node"
 	"rmq/engine"
 	"rmq/message"
 )
@@ -24,7 +24,7 @@ var (
 )
 
 // absent describes the bucket of m for a node that does not use it. It returns nil if m is nil.
-func (svc *Service) absent(m *tier.Manifest) *node.AbsentBucket {
+func (svc *Service) absent(m *tier.Manifest) *msgstore.AbsentBucket {
 	if m == nil {
 		return nil
 	}
@@ -36,13 +36,13 @@ func (svc *Service) absent(m *tier.Manifest) *node.AbsentBucket {
 	}
 	// A node without the keys may lack tieredStoreFileReservedTime too, so it takes nothing for expired.
 	expired := func(topic string) bool {
-		return disabled && sum.Newest < svc.Can.Ager.RetentionTime().Add(-svc.meta.BucketRetention(topic)).UnixMilli()
+		return disabled && sum.Newest < svc.store.RetentionTime().Add(-svc.meta.BucketRetention(topic)).UnixMilli()
 	}
 	var ends *bucketEnds
 	if disabled { // a node without the keys keeps all that is not uploaded
 		ends = svc.endsOf(m)
 	}
-	return &node.AbsentBucket{
+	return &msgstore.AbsentBucket{
 		Err:    fmt.Errorf("%w%.0w", why, engine.ErrRepairing),
 		From:   sum.From,
 		To:     sum.To,

@@ -41,8 +41,8 @@ func (svc *Service) order(x *rpc.Exchange, f func(context.Context) (tier.Loss, e
 	case svc.tier == nil:
 		return reject.Errorf(protocol.ResponseSystemError,
 			"%s runs without a bucket: set objectStoreEndpoint or tieredStoreFilePath", svc.Conf().NodeName())
-	case !svc.Writes():
-		return svc.NotLeader()
+	case !svc.lead.Writes():
+		return svc.lead.NotLeader()
 	}
 	ctx, cancel := context.WithTimeout(svc.Tasks.Context(), orderWait)
 	defer cancel()

@@ -3,6 +3,7 @@ package tiering
 import (
 	"time"
 
+	"rmq/broker/internal/addon/tiering/tier"
 	"rmq/internal/server/health"
 )
 
@@ -17,7 +18,7 @@ const (
 
 // Conditions implements [feature.Feature].
 func (svc *Service) Conditions() (all []health.Condition) {
-	if b := svc.Absent.Load(); b != nil {
+	if b := svc.store.Absent.Load(); b != nil {
 		all = append(all, health.BucketAbsent.Explained(b.Err.Error()))
 	}
 	if svc.tier == nil {
@@ -40,9 +41,21 @@ func (svc *Service) Conditions() (all []health.Condition) {
 // measureLoss is separate from Conditions because it may read the log.
 func (svc *Service) measureLoss() {
 	millis := int64(0)
-	if svc.Leads() {
+	if svc.lead.Leads() {
 		st := svc.tier.Stats()
-		millis = svc.LossMillis(&st)
+		millis = svc.lostMillis(&st)
 	}
 	svc.lossMillis.Store(millis)
+}
+
+// lostMillis returns how far back a restore from the bucket of st would lose messages, as the leader knows it.
+func (svc *Service) lostMillis(st *tier.Stats) int64 {
+	since := st.Restorable
+	if since == 0 {
+		since = svc.store.Earliest() // before the first head everything would be lost
+	}
+	if since < 0 {
+		return 0
+	}
+	return max(svc.store.RetentionTime().UnixMilli()-since, 0)
 }

@@ -1,6 +1,10 @@
 package tiering
 
-import "rmq/broker/internal/core/metrics"
+import (
+	"strconv"
+
+	"rmq/broker/internal/core/metrics"
+)
 
 var (
 	descLossSeconds = metrics.Desc("rmq_tier_loss_seconds",
@@ -29,8 +33,8 @@ func (svc *Service) Collect(m metrics.Scrape) {
 		return
 	}
 	st := svc.tier.Stats()
-	if svc.Leads() {
-		m.Gauge(descLossSeconds, float64(svc.LossMillis(&st))/1000)
+	if svc.lead.Leads() {
+		m.Gauge(descLossSeconds, float64(svc.lostMillis(&st))/1000)
 		m.Gauge(descLossBytes, float64(st.ExposedBytes))
 	}
 	twin := 0.0
@@ -48,4 +52,18 @@ func (svc *Service) Collect(m metrics.Scrape) {
 	m.Counter(descRequests, st.Requests.Deletes.Load(), "delete")
 	m.Counter(descTransferred, st.Requests.PutBytes.Load(), "put")
 	m.Counter(descTransferred, st.Requests.GetBytes.Load(), "get")
+}
+
+// Describe implements [feature.Feature].
+func (svc *Service) Describe(t map[string]string) {
+	if svc.tier == nil {
+		return
+	}
+	st := svc.tier.Stats()
+	t["tierPutTimes"] = strconv.FormatInt(st.Requests.Puts.Load(), 10)
+	t["tierPutBytes"] = strconv.FormatInt(st.Requests.PutBytes.Load(), 10)
+	t["tierGetTimes"] = strconv.FormatInt(st.Requests.Gets.Load(), 10)
+	t["tierGetBytes"] = strconv.FormatInt(st.Requests.GetBytes.Load(), 10)
+	t["tierBehindBytes"] = strconv.FormatInt(st.BehindBytes, 10)
+	t["tierLossMillis"] = strconv.FormatInt(svc.lostMillis(&st), 10)
 }

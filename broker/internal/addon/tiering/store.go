@@ -1,15 +1,17 @@
 package tiering
 
 import (
+	"context"
+
 	"rmq/broker/internal/addon/tiering/tier"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/engine"
 	"rmq/internal/disk/format"
 )
 
-// store is a [node.Store] whose reads reach into the bucket.
+// store is a [msgstore.Backend] whose reads reach into the bucket.
 type store struct {
-	node.Store
+	msgstore.Backend
 	tier *tier.Tier
 }
 
@@ -33,13 +35,13 @@ func (s *store) StoreTime(topic string, queueID int32, offset int64) (int64, err
 	return s.tier.StoreTime(topic, queueID, offset)
 }
 
-// bucket implements [node.Tier].
+// bucket implements [msgstore.Tier].
 type bucket struct {
 	*tier.Tier
-	local node.Store
+	local msgstore.Backend
 }
 
-func (b bucket) Local() node.Store { return b.local }
+func (b bucket) Local() msgstore.Backend { return b.local }
 
 func (b bucket) Start() int64 {
 	start := b.local.Min()
@@ -54,4 +56,14 @@ func (b bucket) Start() int64 {
 		}
 	}
 	return min(start, m.Sum().From)
+}
+
+func (b bucket) Restorable() int64 { return b.Stats().Restorable }
+
+func (b bucket) Lack(ctx context.Context) (string, error) {
+	lack, err := b.Compare(ctx)
+	if err != nil || lack.Messages == 0 {
+		return "", err
+	}
+	return lack.String(), nil
 }

@@ -6,10 +6,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/addon/tiering/tier"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/msgstore"
 )
 
-type lateStore struct{ node.Store }
+type lateStore struct{ msgstore.Backend }
 
 func (lateStore) Min() int64 { return 900 }
 

@@ -16,9 +16,11 @@ import (
 	"rmq/broker/internal/addon/tiering/tier"
 	"rmq/broker/internal/core/clients"
 	"rmq/broker/internal/core/conf"
+	"rmq/broker/internal/core/env"
 	"rmq/broker/internal/core/feature"
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/metadata"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/tablelog"
 	"rmq/broker/internal/core/tables"
@@ -42,7 +44,9 @@ const (
 // Service uploads the log while this node leads, and extends the reads of its store to the bucket.
 type Service struct {
 	feature.Base
-	*node.Node
+	*env.Env
+	lead    *lead.Lead
+	store   *msgstore.Store
 	tables  *tables.Log
 	meta    *metadata.Service
 	clients *clients.Service
@@ -56,15 +60,13 @@ type Service struct {
 	engine *engine.Store
 	inLog  atomic.Pointer[tier.Manifest] // as of the start; without a bucket, the newest
 
-	mu     sync.Mutex
-	resign context.CancelFunc // ends the work of the leader; nil: it is not under way
-	epoch  int64              // of that work
-	hold   *engine.Hold       // see followWithout
+	mu   sync.Mutex
+	hold *engine.Hold // see followWithout
 }
 
 // New makes the feature and registers its table.
-func New(n *node.Node, log *tables.Log, meta *metadata.Service, members *clients.Service) *Service {
-	svc := &Service{Node: n, tables: log, meta: meta, clients: members}
+func New(e *env.Env, l *lead.Lead, store *msgstore.Store, log *tables.Log, meta *metadata.Service, members *clients.Service) *Service {
+	svc := &Service{Env: e, lead: l, store: store, tables: log, meta: meta, clients: members}
 	log.Register(tables.Spec{
 		Name:       TableName,
 		Queue:      TableQueue,
@@ -126,7 +128,7 @@ func (svc *Service) Archive() (_ engine.Archive, err error) {
 	if !c.Tiered() {
 		return nil, nil
 	}
-	if svc.bucket, err = OpenBucket(c, svc.Env.FS); err != nil {
+	if svc.bucket, err = OpenBucket(c, svc.FS); err != nil {
 		return nil, err
 	}
 	if s3, ok := svc.bucket.(*objectstore.S3); ok {
@@ -163,9 +165,9 @@ func (svc *Service) Attach(inner *engine.Store) {
 	if svc.tier == nil {
 		return
 	}
-	svc.tier.Attach(inner, svc.Store, svc.Tasks)
-	svc.Tier = bucket{svc.tier, svc.Store}
-	svc.Store = &store{svc.Store, svc.tier}
+	svc.tier.Attach(inner, svc.store.Backend, svc.Tasks)
+	svc.store.Tier = bucket{svc.tier, svc.store.Backend}
+	svc.store.Backend = &store{svc.store.Backend, svc.tier}
 }
 
 // rule implements [tier.Options.Rule]. Offsets go on in a topic that is created again, so they tell its messages from
@@ -195,9 +197,9 @@ func (svc *Service) hidden(topic string) bool {
 func (svc *Service) commit(manifest []byte) error {
 	err := svc.tables.Share(TableName, manifest)
 	switch {
-	case !svc.Writes():
-		return svc.NotLeader() // a save is then left out without an error
-	case svc.Mode().Consensus():
+	case !svc.lead.Writes():
+		return svc.lead.NotLeader() // a save is then left out without an error
+	case svc.lead.Mode().Consensus():
 		return err
 	}
 	// A master goes on without its slave. One that lacks the commit does not rely on it either.
@@ -231,7 +233,7 @@ func (svc *Service) Load() error {
 		return nil // a store that has used its bucket starts during an outage too, see Run
 	}
 	err := svc.tier.Probe(svc.Tasks.Context())
-	switch joins := svc.Mode().FailsOver() || svc.Role().Role != replication.Leader; {
+	switch joins := svc.lead.Mode().FailsOver() || !svc.lead.Role().IsLeader(); {
 	case err == nil:
 	case joins && !objectstore.Lasts(err):
 		// A node with a new disk gets its log from the others, which need it as a replica.
@@ -264,7 +266,7 @@ func (svc *Service) parse(text []byte) (*tier.Manifest, error) {
 
 // checkUnused returns an error if a broker without a bucket would hide messages that m names.
 func (svc *Service) checkUnused(m *tier.Manifest) error {
-	svc.Absent.Store(svc.absent(m))
+	svc.store.Absent.Store(svc.absent(m))
 	switch {
 	case m == nil:
 	case svc.Conf().TierLevel != conf.TierDisabled:
@@ -296,16 +298,16 @@ func (svc *Service) followWithout(m *tier.Manifest) {
 	svc.mu.Lock()
 	defer svc.mu.Unlock()
 	if svc.hold == nil {
-		svc.hold = svc.Can.Holder.Hold(math.MaxInt64)
+		svc.hold = svc.store.Hold(math.MaxInt64)
 	}
 	err := svc.checkUnused(m)
 	if err == nil {
 		svc.hold.Release()
-		svc.Unreached.Store(nil)
+		svc.store.Unreached.Store(nil)
 		return
 	}
 	svc.hold.Move(m.End)
-	svc.Unreached.Store(new(fmt.Errorf("%w%.0w", err, engine.ErrRepairing)))
+	svc.store.Unreached.Store(new(fmt.Errorf("%w%.0w", err, engine.ErrRepairing)))
 	if svc.complained.Due("unused") {
 		svc.Log.Error("the leader uploads the log, and this node would not", "err", err)
 	}
@@ -317,7 +319,7 @@ func (svc *Service) Run(g *run.Group) {
 		return
 	}
 	svc.tier.Run(g)
-	node.GoEvery(g, "tier-loss", health.Period, svc.measureLoss)
+	env.GoEvery(g, "tier-loss", health.Period, svc.measureLoss)
 	if svc.tier.Manifest() == nil {
 		return // Load has probed the bucket
 	}
@@ -329,45 +331,17 @@ func (svc *Service) Run(g *run.Group) {
 	})
 }
 
-// SetMaster implements [feature.Feature]. It does not wait for the work to end: a failover must not wait for a bucket.
-func (svc *Service) SetMaster(master bool) {
-	svc.mu.Lock()
-	defer svc.mu.Unlock()
-	svc.assign(master, svc.Role().Epoch)
-}
-
-// RoleChanged implements [feature.Feature].
-func (svc *Service) RoleChanged(st replication.Status) {
-	svc.mu.Lock()
-	defer svc.mu.Unlock()
-	svc.assign(svc.resign != nil, st.Epoch)
-}
-
-// assign starts, restarts or ends the work of the leader. Called with mu held.
-func (svc *Service) assign(master bool, epoch int64) {
-	if svc.resign != nil && (!master || epoch != svc.epoch) {
-		svc.resign()
-		svc.resign = nil
+// Lead implements [feature.Feature].
+func (svc *Service) Lead(t *lead.Term) {
+	if svc.tier != nil {
+		t.Go("tier-lead", func(ctx context.Context) { svc.tier.Lead(ctx, svc.generation(t.Epoch)) })
 	}
-	if svc.tier == nil || !master || svc.resign != nil {
-		return
-	}
-	ctx, cancel := context.WithCancel(svc.Tasks.Context())
-	svc.resign = cancel
-	svc.epoch = epoch
-	svc.Tasks.TryGo("tier-lead", func(context.Context) error {
-		// The duty comes a moment before the right to change metadata.
-		for !svc.Writes() && run.Sleep(ctx, 10*time.Millisecond, nil) {
-		}
-		svc.tier.Lead(ctx, svc.generation(epoch))
-		return nil
-	})
 }
 
 // generation returns the number by which a leader outranks its predecessors in the bucket. A master also takes a new
 // epoch when it starts, as does a copy of its directory, so only promotions count.
 func (svc *Service) generation(epoch int64) int64 {
-	if !svc.Mode().Promotes() {
+	if !svc.lead.Mode().Promotes() {
 		return epoch
 	}
 	return epoch / ha.PromotionStep
@@ -375,10 +349,10 @@ func (svc *Service) generation(epoch int64) int64 {
 
 // skipped implements [tier.Options.Skipped].
 func (svc *Service) skipped() int64 {
-	if svc.Can.Chronicle == nil {
+	if svc.lead.Can.Chronicle == nil {
 		return 0
 	}
-	reigns, err := svc.Can.Chronicle.Reigns()
+	reigns, err := svc.lead.Can.Chronicle.Reigns()
 	if err != nil {
 		return 0 // the former master's heads then count as a second writer's, so nothing is deleted
 	}

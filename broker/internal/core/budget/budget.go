@@ -7,9 +7,10 @@ import (
 	"errors"
 	"time"
 
+	"rmq/broker/internal/core/env"
 	"rmq/broker/internal/core/feature"
 	"rmq/broker/internal/core/metrics"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/engine"
 	"rmq/internal/base/memory"
 	"rmq/internal/base/run"
@@ -19,14 +20,15 @@ import (
 // Service is the feature.
 type Service struct {
 	feature.Base
-	*node.Node
+	*env.Env
+	store   *msgstore.Store
 	storing func() int64
 	trouble run.Seldom
 }
 
 // New returns the feature. storing returns the bytes of the sends that wait to be stored.
-func New(n *node.Node, storing func() int64) *Service {
-	return &Service{Node: n, storing: storing}
+func New(e *env.Env, store *msgstore.Store, storing func() int64) *Service {
+	return &Service{Env: e, store: store, storing: storing}
 }
 
 // trimPeriod is the time between two checks whether the spool is still needed.
@@ -34,7 +36,7 @@ const trimPeriod = 5 * time.Second
 
 // Run implements [feature.Feature].
 func (svc *Service) Run(g *run.Group) {
-	node.GoEvery(g, "spool", trimPeriod, func() {
+	env.GoEvery(g, "spool", trimPeriod, func() {
 		if err := cmp.Or(svc.Memory.In.Spool.Failure(), svc.Memory.Out.Spool.Failure()); err != nil && svc.trouble.Due("full") {
 			svc.Log.Warn("the spool takes no more, so slow clients delay large requests and responses of others: "+
 				"check the disk, or raise the memory limit", "err", err)
@@ -79,7 +81,7 @@ func (svc *Service) uses(st *engine.Stats) []use {
 // buffers returns the bytes of the heap that are not state. A share may exceed its size by a message, or by what every
 // connection is granted. That counts as state.
 func (svc *Service) buffers() (sum int64) {
-	st := svc.Store.Stats()
+	st := svc.store.Stats()
 	for _, u := range svc.uses(&st) {
 		sum += min(u.bytes, svc.Memory.Limit.Of(u.share))
 	}
@@ -98,7 +100,7 @@ func (svc *Service) Collect(m metrics.Scrape) {
 	b := svc.Memory
 	m.Gauge(descLimit, float64(b.Limit))
 	m.Gauge(descSpool, float64(b.In.Spool.Used()+b.Out.Spool.Used()))
-	all := svc.uses(new(svc.Store.Stats()))
+	all := svc.uses(new(svc.store.Stats()))
 	if b.Limit > 0 {
 		all = append(all, use{memory.State, b.State()})
 	}

@@ -168,7 +168,7 @@ func (svc *Service) consumerHeartbeat(ch ClientChannel, d *protocol.ConsumerData
 	}
 
 	// Only the leader creates the retry topic. The client sends its heartbeats there too.
-	if svc.Leads() {
+	if svc.lead.Leads() {
 		ctx, cancel := metadata.CreateContext()
 		defer cancel()
 		_, err := svc.meta.Topics.CreateRetry(ctx, group.GroupName, group.RetryQueueNums, order, d.UnitMode)

@@ -4,22 +4,25 @@ import (
 	"sync"
 	"time"
 
+	"rmq/broker/internal/core/env"
 	"rmq/broker/internal/core/feature"
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/metadata"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/rpc"
 	"rmq/broker/internal/core/tablelog"
 	"rmq/broker/internal/core/tables"
 	"rmq/internal/base/run"
 	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
-	"rmq/replication"
 )
 
 // Service has the connected producers and consumers, their locks on queues, and the offsets of consumer groups.
 type Service struct {
 	feature.Base
-	*node.Node
+	*env.Env
+	lead   *lead.Lead
+	store  *msgstore.Store
 	mux    *rpc.Mux
 	tables *tables.Log
 	meta   *metadata.Service
@@ -46,8 +49,8 @@ type Service struct {
 }
 
 // New makes the feature and registers its tables.
-func New(n *node.Node, mux *rpc.Mux, log *tables.Log, meta *metadata.Service) *Service {
-	svc := &Service{Node: n, mux: mux, tables: log, meta: meta, began: make(chan struct{}, 1)}
+func New(e *env.Env, l *lead.Lead, store *msgstore.Store, mux *rpc.Mux, log *tables.Log, meta *metadata.Service) *Service {
+	svc := &Service{Env: e, lead: l, store: store, mux: mux, tables: log, meta: meta, began: make(chan struct{}, 1)}
 	svc.leavings = rpc.NewSlot(mux, func(*rpc.Conn) *leavings { return &leavings{} })
 	svc.tables.Register(tables.Spec{
 		Name:  OffsetsName,
@@ -82,14 +85,14 @@ func (svc *Service) applyOffsets(text []byte, whole bool) error {
 // resetOffsets drops offsets that only a truncated part of the log had. If retention has removed older records, the
 // offsets stay: without them groups would begin at the end of their queues.
 func (svc *Service) resetOffsets() {
-	if low, _, _ := svc.Store.QueueRange(tablelog.Topic, svc.tables.Table(OffsetsName).Queue()); low == 0 {
+	if low, _, _ := svc.store.Backend.QueueRange(tablelog.Topic, svc.tables.Table(OffsetsName).Queue()); low == 0 {
 		_ = svc.Offsets.adopt([]byte("{}")) // that text is valid
 	}
 }
 
 // queueEnd returns the offset after the last message of a queue.
 func (svc *Service) queueEnd(topic string, queue int32) int64 {
-	_, high, _ := svc.Store.QueueRange(topic, queue)
+	_, high, _ := svc.store.QueueRange(topic, queue)
 	return high
 }
 
@@ -135,21 +138,21 @@ const (
 
 // Run removes silent clients, and sends delayed notices to members.
 func (svc *Service) Run(g *run.Group) {
-	node.GoEvery(g, "client-return", returnPeriod, func() {
+	env.GoEvery(g, "client-return", returnPeriod, func() {
 		svc.Locks.lose(svc.Consumers.ExpireAbsent())
 	})
-	node.GoEvery(g, "revoked-members", returnPeriod, svc.RemoveRevoked)
-	node.GoEvery(g, "lost-locks", returnPeriod, svc.freeLostLocks)
-	node.GoEvery(g, "client-expiry", expirePeriod, svc.expire)
-	node.GoEvery(g, "consumer-notices", noticePeriod, svc.Consumers.flushNotices)
+	env.GoEvery(g, "revoked-members", returnPeriod, svc.RemoveRevoked)
+	env.GoEvery(g, "lost-locks", returnPeriod, svc.freeLostLocks)
+	env.GoEvery(g, "client-expiry", expirePeriod, svc.expire)
+	env.GoEvery(g, "consumer-notices", noticePeriod, svc.Consumers.flushNotices)
 }
 
 // Serve implements [feature.Feature].
 func (svc *Service) Serve(g *run.Group) {
 	g.Go("return offsets", svc.returnOffsets)
 	g.Go("save starts", svc.saveStarts)
-	if svc.InPair() {
-		node.GoEvery(g, "share bounds", tables.TablePeriod, svc.shareBounds)
+	if svc.lead.InPair() {
+		env.GoEvery(g, "share bounds", tables.TablePeriod, svc.shareBounds)
 	}
 }
 
@@ -174,13 +177,13 @@ func (svc *Service) closed(conn clientConn) {
 // Inherit records where the log of earlier leaders ends. It is called before the first client of this leader adds to it.
 // After an error the node must not lead until another call has succeeded.
 func (svc *Service) Inherit() error {
-	svc.Inherited = max(svc.Store.Max(), svc.Store.Status().Written)
+	svc.Inherited = max(svc.store.Max(), svc.lead.Written())
 	svc.inheritMembers()
 	takeovers := svc.bind(svc.Inherited)
-	if svc.InPair() {
+	if svc.lead.InPair() {
 		svc.offerBounds(takeovers)
 	}
-	if len(takeovers) == 0 || !svc.Mode().Consensus() {
+	if len(takeovers) == 0 || !svc.lead.Mode().Consensus() {
 		return nil
 	}
 	return svc.replicate(takeovers)
@@ -190,28 +193,29 @@ func (svc *Service) Inherit() error {
 // inherited log.
 func (svc *Service) KeepLocalOffsets() {
 	svc.Offsets.forgetLocal(func(topic string, queue int32) int64 {
-		return svc.EndsAt(svc.Inherited, topic, queue)
+		return svc.store.EndsAt(svc.Inherited, topic, queue)
 	})
 }
 
-// TakeOver implements [feature.Feature].
-func (svc *Service) TakeOver(replication.Status) {
+// Lead implements [feature.Feature].
+func (svc *Service) Lead(t *lead.Term) {
+	t.OnResign(svc.resign)
 	patience := ReturnLate
-	if svc.LeadMoves() {
+	if svc.lead.LeadMoves() {
 		// Clients may renew their locks elsewhere until they request routes again.
 		patience = lockMaxLive
 	}
 	svc.Locks.takeOver(patience)
-	if reign := svc.ownReign(); svc.InPair() && !reign.lossless && !reign.resumed {
+	if reign := svc.ownReign(); svc.lead.InPair() && !reign.lossless && !reign.resumed {
 		svc.Offsets.clamp(svc.queueEnd) // see resetOffsets
 		svc.tables.Renew()
 	}
 }
 
-// Resign implements [feature.Feature].
-func (svc *Service) Resign(replication.Status) {
+// resign marks the offsets that the next leader should get from this node.
+func (svc *Service) resign() {
 	// A successor by force may lack the messages that the offsets refer to.
-	if svc.Mode().Consensus() || svc.InPair() && svc.Yielded() {
+	if svc.lead.Mode().Consensus() || svc.lead.InPair() && svc.lead.Yielded() {
 		svc.Offsets.stray()
 	}
 }
@@ -234,11 +238,11 @@ func (svc *Service) mayLack() bool {
 		return false
 	}
 	// If lost messages were the last of their queue, their offsets may be used again.
-	if st := svc.Store.Stats(); st.Losses+st.Fillers > 0 {
+	if st := svc.store.Stats(); st.Losses+st.Fillers > 0 {
 		return true
 	}
-	if svc.Mode().Consensus() {
-		return svc.Can.Gaps != nil && svc.Can.Gaps.MayLack()
+	if svc.lead.Mode().Consensus() {
+		return svc.lead.Can.Gaps != nil && svc.lead.Can.Gaps.MayLack()
 	}
 	if svc.Consumers.followed.Load() && !reign.lossless && !reign.resumed {
 		return true
@@ -248,9 +252,9 @@ func (svc *Service) mayLack() bool {
 
 // lostAtStart reports whether the log may have lost its end before this process started.
 func (svc *Service) lostAtStart() bool {
-	r := svc.Can.State.Recovery()
+	r := svc.store.Recovery()
 	crashed := !r.New && !r.Clean
-	rebooted := r.Rebooted || svc.Env.Rebooted
+	rebooted := r.Rebooted || svc.Rebooted
 	return crashed && rebooted || r.Dropped != nil
 }
 
@@ -284,4 +288,18 @@ func (svc *Service) freeLostLocks() {
 	for _, group := range groups {
 		svc.Consumers.notify(group)
 	}
+}
+
+// Position is the progress of a group in a queue, without the receipts of its clients.
+type Position struct {
+	Next int64   // the first offset that was never delivered
+	Open []int64 // earlier offsets that are not acknowledged, in order
+}
+
+// Low returns the first offset that is not acknowledged.
+func (p Position) Low() int64 {
+	if len(p.Open) > 0 {
+		return p.Open[0]
+	}
+	return p.Next
 }

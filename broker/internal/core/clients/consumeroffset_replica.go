@@ -9,7 +9,6 @@ import (
 	"rmq/internal/base/run"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
-	"rmq/replication"
 )
 
 // LocalOffset is an offset that a group has committed on a node that does not lead.
@@ -249,17 +248,17 @@ func (m *ConsumerOffsetManager) eachQueue(f func(g *GroupOffsets, id int32, q *q
 func (svc *Service) returnOffsets(ctx context.Context) error {
 	failing := false // the last attempt failed, so the warning has been logged
 	for range run.Ticks(ctx, tables.TablePeriod) {
-		st := svc.Role()
-		hasLeader := st.Role == replication.Follower && st.Client != ""
+		st := svc.lead.Role()
+		hasLeader := st.IsFollower() && st.LeaderAddr != ""
 		if !hasLeader || !svc.Offsets.strays.Load() {
 			continue
 		}
 
-		err := svc.returnNow(ctx, st.Client)
+		err := svc.returnNow(ctx, st.LeaderAddr)
 		firstFailure := err != nil && !failing
 		if firstFailure && ctx.Err() == nil {
 			svc.Log.Warn("the leader did not accept consumer offsets that were committed here, trying again",
-				"leader", st.Client, "err", err)
+				"leader", st.LeaderAddr, "err", err)
 		}
 		failing = err != nil
 	}
@@ -268,8 +267,8 @@ func (svc *Service) returnOffsets(ctx context.Context) error {
 
 // ReturnLastOffsets is the last attempt of returnOffsets, before this node stops.
 func (svc *Service) ReturnLastOffsets(ctx context.Context) {
-	if svc.LeaderAnswers() && svc.Offsets.strays.Load() {
-		_ = svc.returnNow(ctx, svc.Role().Client) // consumers that still run commit them again
+	if svc.lead.Follows() && svc.Offsets.strays.Load() {
+		_ = svc.returnNow(ctx, svc.lead.Role().LeaderAddr) // consumers that still run commit them again
 	}
 }
 

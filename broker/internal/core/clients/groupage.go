@@ -46,9 +46,9 @@ func (svc *Service) groupAge(x *rpc.Exchange, h *groupAgeHeader) error {
 
 // begunElsewhere returns the store time at which a group began in a topic at another broker, or 0.
 func (svc *Service) begunElsewhere(group, topic string) (since int64) {
-	skipsNothing := svc.Start() == 0 && !svc.FarBack(0) // see BeginsAtZero
+	skipsNothing := svc.store.Start() == 0 && !svc.store.FarBack(0) // see BeginsAtZero
 	isOwn := names.IsSystemGroup(group) || topic == message.RetryPrefix+group
-	if skipsNothing || isOwn || !svc.Leads() || svc.meta.Groups.Get(group) == nil || svc.meta.Topics.Get(topic) == nil {
+	if skipsNothing || isOwn || !svc.lead.Leads() || svc.meta.Groups.Get(group) == nil || svc.meta.Topics.Get(topic) == nil {
 		return 0
 	}
 	key := topic + names.TopicGroupSeparator + group

@@ -34,7 +34,7 @@ func (svc *Service) HandOverMembers() {
 	ctx, cancel := context.WithTimeout(context.Background(), membersWait)
 	defer cancel()
 	doc := protocol.EncodeBody(handedOver{At: svc.Clock().UnixMilli(), Groups: groups})
-	_ = svc.Store.SaveMeta(ctx, membersName, doc) // it may still arrive; at worst messages come twice
+	_ = svc.store.SaveMeta(ctx, membersName, doc) // it may still arrive; at worst messages come twice
 }
 
 // inheritMembers adds the members of a recent hand-over, when this node begins to lead.

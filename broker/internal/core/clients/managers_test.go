@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/broker/internal/brokertest"
+	"rmq/broker/internal/core/env"
 	"rmq/broker/internal/core/metadata"
-	"rmq/broker/internal/core/node"
 	"rmq/broker/internal/core/stats"
 	"rmq/broker/internal/core/tables"
 	"rmq/internal/base/vfs"
@@ -31,7 +31,7 @@ func testManagers(t testing.TB, fsys vfs.FS, conf string) (*testedManagers, *bro
 	o := metadata.Alone(brokertest.Settings(t, conf), tables.NewFileMetaLog(fsys, "/store/config", nil), clock.Now)
 	meta := &metadata.Service{}
 	require.NoError(t, meta.LoadManagers(o))
-	m := &testedManagers{&Service{Node: &node.Node{Stats: stats.New(clock.Now)}, meta: meta}, meta.Topics, meta.Groups}
+	m := &testedManagers{&Service{Env: &env.Env{Stats: stats.New(clock.Now)}, meta: meta}, meta.Topics, meta.Groups}
 	require.NoError(t, m.loadManagers(o))
 	return m, clock
 }

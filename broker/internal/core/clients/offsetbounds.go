@@ -74,7 +74,7 @@ func (svc *Service) Restored(pos int64, at time.Time) {
 	r.takeover = takeover{Until: at.Add(RestoreTime), Pos: pos}
 	// A member that is elected as soon as it is filled reads its metadata after bind.
 	if now := svc.Clock(); r.bound && now.Before(r.Until) {
-		b := &bounds{until: now.Add(boundTime), takeovers: []takeover{r.takeover}, end: svc.EndsAt}
+		b := &bounds{until: now.Add(boundTime), takeovers: []takeover{r.takeover}, end: svc.store.EndsAt}
 		if old := svc.Offsets.bounded(); old != nil {
 			b.takeovers = append(b.takeovers, old.takeovers...)
 		}
@@ -162,7 +162,7 @@ func (svc *Service) bind(inherited int64) []takeover {
 		svc.Offsets.bounds.Store(&bounds{
 			until:     now.Add(boundTime),
 			takeovers: takeovers,
-			end:       svc.EndsAt,
+			end:       svc.store.EndsAt,
 		})
 	}
 	return takeovers
@@ -180,7 +180,7 @@ func (svc *Service) replicate(takeovers []takeover) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), replicateTimeout)
 	defer cancel()
-	return svc.Store.SaveMeta(ctx, BoundsName, doc)
+	return svc.store.SaveMeta(ctx, BoundsName, doc)
 }
 
 // ApplyBounds lowers the offsets that this node took as a follower to their bounds. It is called just before the node
@@ -200,7 +200,7 @@ func (svc *Service) ApplyBounds() {
 			q.committed = min(q.committed, bound)
 		}
 	})
-	if svc.Mode().Consensus() {
+	if svc.lead.Mode().Consensus() {
 		// The file of another member may have offsets that the log has lost. Only a whole table removes them.
 		m.changedWhole()
 	}

@@ -28,10 +28,10 @@ type sharedBounds struct {
 // rememberLoss keeps the evidence of a power cut over further restarts. With automatic failover a node may wait for its
 // partner for long, and only a master sets bounds.
 func (svc *Service) rememberLoss() {
-	if !svc.InPair() || !svc.Conf().FailsOver() {
+	if !svc.lead.InPair() || !svc.Conf().FailsOver() {
 		return
 	}
-	end := svc.Store.Status().Written
+	end := svc.lead.Written()
 	var takeovers []takeover
 	err := svc.tables.Load(BoundsName, func(doc []byte) error { return json.Unmarshal(doc, &takeovers) })
 	svc.shared.lostBefore = slices.ContainsFunc(takeovers, func(t takeover) bool { return t.Pending && t.Pos >= end })
@@ -61,7 +61,7 @@ func (svc *Service) shareBounds() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if svc.Role().Role != replication.Leader {
+	if !svc.lead.Role().IsLeader() {
 		doc := svc.tables.Received(BoundsName)
 		some := len(doc) > len("[]")
 		if some && !bytes.Equal(doc, s.saved) && svc.tables.Save(BoundsName, doc) == nil {
@@ -75,7 +75,7 @@ func (svc *Service) shareBounds() {
 	// The log keeps the document for slaves that connect later, so there is no need to wait for any.
 	ctx, cancel := context.WithTimeout(context.Background(), 0)
 	defer cancel()
-	if err := svc.Store.SaveMeta(ctx, BoundsName, s.unsent); err == nil || reject.InLog(err) {
+	if err := svc.store.SaveMeta(ctx, BoundsName, s.unsent); err == nil || reject.InLog(err) {
 		s.unsent = nil
 	}
 }
@@ -90,10 +90,10 @@ func (svc *Service) hasPairBounds() bool {
 
 // reigns returns the reigns of the masters in the log, nil if they are not known.
 func (svc *Service) reigns() []replication.Reign {
-	if svc.Can.Chronicle == nil || svc.Mode().Consensus() {
+	if svc.lead.Can.Chronicle == nil || svc.lead.Mode().Consensus() {
 		return nil
 	}
-	reigns, err := svc.Can.Chronicle.Reigns()
+	reigns, err := svc.lead.Can.Chronicle.Reigns()
 	if err != nil {
 		return nil
 	}
@@ -121,7 +121,7 @@ func (svc *Service) ownReign() succession {
 	}
 	return succession{
 		lossless: reigns[last].Lossless,
-		resumed:  svc.InPair() && last > 0 && !isPromotion(reigns[last-1], reigns[last]),
+		resumed:  svc.lead.InPair() && last > 0 && !isPromotion(reigns[last-1], reigns[last]),
 	}
 }
 

@@ -77,13 +77,13 @@ func (svc *Service) begin(group, topic string, choice Choice, since int64) bool 
 
 // firstStart returns the start in one queue for begin.
 func (svc *Service) firstStart(topic string, queueID int32, choice Choice, since int64) int64 {
-	low, high, _ := svc.QueueRange(topic, queueID)
+	low, high, _ := svc.store.QueueRange(topic, queueID)
 	if choice == AtFirst || svc.BeginsAtZero(topic, queueID) {
 		return low
 	}
 	if since != 0 && low < high {
 		var err error
-		if high, err = svc.OffsetByTime(topic, queueID, since, engine.LowerBound); err != nil || high <= low {
+		if high, err = svc.store.OffsetByTime(topic, queueID, since, engine.LowerBound); err != nil || high <= low {
 			return low // all its messages are younger than the group
 		}
 	}
@@ -107,7 +107,7 @@ func (svc *Service) saveStarts(ctx context.Context) error {
 
 // StartOf returns the offset from which a group reads a queue in which it has committed none. ok is false if that is open.
 func (svc *Service) StartOf(group, topic string, queueID int32) (offset int64, ok bool) {
-	low, high, _ := svc.QueueRange(topic, queueID)
+	low, high, _ := svc.store.QueueRange(topic, queueID)
 	if topic == message.RetryPrefix+group {
 		return low, true
 	}
@@ -130,7 +130,7 @@ func (svc *Service) StartFor(group, topic string, queueID int32) (offset int64, 
 			return offset, true
 		}
 	}
-	low, _, _ := svc.Store.QueueRange(topic, queueID)
+	low, _, _ := svc.store.Backend.QueueRange(topic, queueID)
 	return low, svc.BeginsAtZero(topic, queueID)
 }
 
@@ -151,21 +151,21 @@ func (svc *Service) NotePull(group, topic string, queueID int32, offset int64) {
 // is so if the queue has had no message yet, or if its very first one still exists and is not [node.Node.FarBack].
 // Messages of a deleted topic of the same name do not count, so the first offset need not be 0.
 func (svc *Service) BeginsAtZero(topic string, queueID int32) bool {
-	low, high, ok := svc.Store.QueueRange(topic, queueID)
+	low, high, ok := svc.store.Backend.QueueRange(topic, queueID)
 	t := svc.meta.Topics.Get(topic)
 	begins := svc.meta.Deletions.FirstOffset(topic, queueID)
 	readable := t != nil && queueID >= 0 && queueID < t.ReadQueueNums
 	unused := high <= begins
-	if unused && svc.Leads() && readable {
+	if unused && svc.lead.Leads() && readable {
 		// Without an offset the client would request the end of the queue, and skip a message that arrives before that.
 		return true
 	}
-	if !ok || low > begins || low == high || svc.Cold(topic, queueID, low) {
+	if !ok || low > begins || low == high || svc.store.Cold(topic, queueID, low) {
 		return false
 	}
-	first, err := svc.Store.Entries(topic, queueID, low, 1)
+	first, err := svc.store.Backend.Entries(topic, queueID, low, 1)
 	if err != nil || len(first) == 0 {
 		return errors.Is(err, engine.ErrRepairing) // when in doubt the group gets too much
 	}
-	return !svc.FarBack(first[0].Offset)
+	return !svc.store.FarBack(first[0].Offset)
 }

@@ -7,11 +7,11 @@ import (
 	"path"
 	"time"
 
-	"rmq/broker/internal/addon/delay/timer"
 	"rmq/broker/internal/core/names"
 	"rmq/engine/storetool"
 	"rmq/internal/base/config"
 	"rmq/internal/base/vfs"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 
@@ -141,13 +141,13 @@ const wheelLag = 5 * time.Second
 // to the caller's own open.
 func wheelStalled(o storetool.Options) bool {
 	check, fileErr := vfs.ReadFile(o.FS, path.Join(o.Dir, "config", names.TimerCheckName))
-	wheel, parseErr := timer.Newer(nil, check)
+	next, read, parseErr := format.ParseTimerCheck(check)
 	s, openErr := storetool.Open(o)
 	if errors.Join(fileErr, parseErr, openErr) != nil {
 		return false
 	}
-	stored, ok := s.StoreTime(message.TopicTimer, 0, wheel.Read)
-	return ok && stored < wheel.Apache-wheelLag.Milliseconds()
+	stored, ok := s.StoreTime(message.TopicTimer, 0, read)
+	return ok && stored < next-wheelLag.Milliseconds()
 }
 
 // WarnOfRocksDB logs the state that a slave cannot get from its master. props is the master's configuration.

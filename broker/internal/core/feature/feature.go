@@ -4,18 +4,18 @@ package feature
 import (
 	"time"
 
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/metrics"
 	"rmq/broker/internal/core/rpc"
 	"rmq/internal/base/run"
 	"rmq/internal/server/health"
-	"rmq/replication"
 )
 
 // Feature is a part of a broker. The broker calls each method on all features, in the order in which they were added:
 //
 //	made   Routes
 //	start  Load, Run, then the role is applied, the ports open, Serve
-//	role   SetMaster, then TakeOver or Resign, then RoleChanged
+//	role   Lead if this node begins to lead, then RoleChanged
 //	stop   Stop, then the connections end, the goroutines of Run end, Save, Close
 //
 // A feature embeds [Base], and has only the methods that it needs. It registers its tables when it is made.
@@ -30,14 +30,10 @@ type Feature interface {
 	// all changes of role: open a port in Load, which may fail, and accept its connections here.
 	Serve(g *run.Group)
 
-	// SetMaster starts or stops the work that only a leader does. It also stops for a handover of the lead.
-	SetMaster(master bool)
-	// TakeOver is called when this node begins to lead, before it changes metadata.
-	TakeOver(st replication.Status)
-	// Resign is called when this node has stopped leading, before its metadata is read again from the log.
-	Resign(st replication.Status)
+	// Lead is called when this node begins to lead, before it changes metadata. The feature attaches its work to the term.
+	Lead(t *lead.Term)
 	// RoleChanged is called after each change of the role or of the leader.
-	RoleChanged(st replication.Status)
+	RoleChanged(r lead.Role)
 
 	// Sweep ends the waits that have timed out. It is called ten times a second.
 	Sweep(now time.Time)
@@ -45,6 +41,8 @@ type Feature interface {
 	Disconnect(c *rpc.Conn)
 	// Collect emits the metrics of the feature.
 	Collect(m metrics.Scrape)
+	// Describe adds the keys of the feature to the broker's runtime information.
+	Describe(info map[string]string)
 	// Conditions returns the faults that the feature has now. It is called at least once a second while the broker
 	// serves, from any goroutine, and must not wait for a disk or the network.
 	Conditions() []health.Condition
@@ -72,17 +70,11 @@ func (Base) Run(*run.Group) {}
 // Serve implements [Feature].
 func (Base) Serve(*run.Group) {}
 
-// SetMaster implements [Feature].
-func (Base) SetMaster(bool) {}
-
-// TakeOver implements [Feature].
-func (Base) TakeOver(replication.Status) {}
-
-// Resign implements [Feature].
-func (Base) Resign(replication.Status) {}
+// Lead implements [Feature].
+func (Base) Lead(*lead.Term) {}
 
 // RoleChanged implements [Feature].
-func (Base) RoleChanged(replication.Status) {}
+func (Base) RoleChanged(lead.Role) {}
 
 // Sweep implements [Feature].
 func (Base) Sweep(time.Time) {}
@@ -92,6 +84,9 @@ func (Base) Disconnect(*rpc.Conn) {}
 
 // Collect implements [Feature].
 func (Base) Collect(metrics.Scrape) {}
+
+// Describe implements [Feature].
+func (Base) Describe(map[string]string) {}
 
 // Conditions implements [Feature].
 func (Base) Conditions() []health.Condition { return nil }

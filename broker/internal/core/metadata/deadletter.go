@@ -28,9 +28,9 @@ func (svc *Service) StoreDeadLetter(group string, m *message.Record, times int32
 		// The message has no room for the properties that name its origin, and goes without them.
 		d.Properties = m.Properties
 	}
-	if no := svc.StoreInternal(&d); no != nil {
+	if no := svc.store.StoreInternal(&d); no != nil {
 		return reject.Errorf(no.Code, "%s", no.Remark)
 	}
-	svc.CountBack(group, &d, true)
+	svc.store.CountBack(group, &d, true)
 	return nil
 }

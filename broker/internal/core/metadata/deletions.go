@@ -131,7 +131,7 @@ func (d *deletions) put(changes []*Deletion) {
 
 // Delete marks all messages that topics have now as deleted. The caller calls commit next.
 func (d *deletions) Delete(topics []string) {
-	end := d.svc.Can.Remover.End()
+	end := d.svc.store.End()
 	changes := make([]*Deletion, len(topics))
 	for i, topic := range topics {
 		changes[i] = &Deletion{topic: topic, Before: end}
@@ -151,8 +151,8 @@ func (d *deletions) Commit() error {
 	if err := reject.UnlessStored(d.Saver.Save()); err != nil {
 		return err
 	}
-	if d.Saver.Dirty() && !d.svc.Writes() {
-		return d.svc.NotLeader()
+	if d.Saver.Dirty() && !d.svc.lead.Writes() {
+		return d.svc.lead.NotLeader()
 	}
 
 	// A new leader's table may have replaced the changes since.
@@ -160,13 +160,15 @@ func (d *deletions) Commit() error {
 		c := d.Get(topic)
 		return c == nil || c.Before.Pos < before.Pos
 	})
-	changed, err := d.svc.Can.Remover.RemoveBefore(points)
+	changed, err := d.svc.store.RemoveBefore(points)
 	if len(changed) > 0 {
 		const named = 8
 		evidence.DeleteTopic.Record(d.log, int64(len(changed))).Info("messages of deleted topics removed",
 			"why", "the log has the deletion", "topics", changed[:min(len(changed), named)])
 	}
-	d.svc.OnEmptied(changed)
+	if d.svc.OnEmptied != nil {
+		d.svc.OnEmptied(changed)
+	}
 	if err != nil {
 		return err
 	}
@@ -184,21 +186,21 @@ func (d *deletions) Commit() error {
 // logFailure logs an error of commit that no client gets. The periodic save of the tables commits again.
 func (d *deletions) logFailure(err error) {
 	if reject.UnlessElsewhere(err) != nil {
-		d.svc.StoreTrouble.Log(d.log, "messages of deleted topics are still in their queues, trying again", "err", err)
+		d.svc.store.Trouble.Log(d.log, "messages of deleted topics are still in their queues, trying again", "err", err)
 	}
 }
 
 // recreate prepares the creation of topics that do not exist. For those that were deleted it moves the point of the
 // deletion to now, which also removes the sends that were under way during the deletion. It may block on the disk.
 func (d *deletions) recreate(topics []string) error {
-	if !d.svc.Writes() {
+	if !d.svc.lead.Writes() {
 		return nil // see takeOver
 	}
 	var again []string
 	for _, topic := range topics {
 		// Empty queues without an entry are those of a deletion that was pruned, or made by an earlier release.
 		// Queues with messages are those of a topic whose configuration was lost: their messages must stay.
-		next, hasMessages := d.svc.Can.Remover.QueuesOf(topic)
+		next, hasMessages := d.svc.store.QueuesOf(topic)
 		c := d.Get(topic)
 		if (c != nil && !c.Recreated) || (c == nil && next != nil && !hasMessages) {
 			again = append(again, topic)
@@ -211,7 +213,7 @@ func (d *deletions) recreate(topics []string) error {
 	end := d.AwaitEnd()
 	changes := make([]*Deletion, len(again))
 	for i, topic := range again {
-		next, _ := d.svc.Can.Remover.QueuesOf(topic)
+		next, _ := d.svc.store.QueuesOf(topic)
 		changes[i] = &Deletion{
 			topic:     topic,
 			Before:    end,
@@ -226,10 +228,10 @@ func (d *deletions) recreate(topics []string) error {
 // AwaitEnd returns the end of the log, once the queues have the records before it. If that takes too long, the next
 // commit of the table removes the rest.
 func (d *deletions) AwaitEnd() engine.LogPoint {
-	end := d.svc.Can.Remover.End()
+	end := d.svc.store.End()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	_ = d.svc.Store.WaitDispatchedPos(ctx, end.Pos)
+	_ = d.svc.store.WaitDispatchedPos(ctx, end.Pos)
 	return end
 }
 
@@ -252,9 +254,9 @@ func (d *deletions) takeOver() {
 			gone[c.topic] = true
 		default:
 			// The topic may have new messages, so the point stays.
-			next, _ := d.svc.Can.Remover.QueuesOf(c.topic)
+			next, _ := d.svc.store.QueuesOf(c.topic)
 			for id := range next {
-				next[id], _, _ = d.svc.Local().QueueRange(c.topic, id)
+				next[id], _, _ = d.svc.store.Local().QueueRange(c.topic, id)
 			}
 			recreated = append(recreated, &Deletion{
 				topic:     c.topic,
@@ -272,8 +274,8 @@ func (d *deletions) takeOver() {
 
 // Maintain is the periodic work: it repeats a commit that has failed, and prunes the table.
 func (d *deletions) Maintain() {
-	if d.svc.Writes() {
-		d.Prune(d.svc.Start())
+	if d.svc.lead.Writes() {
+		d.Prune(d.svc.store.Start())
 	}
 	d.logFailure(d.Commit())
 }

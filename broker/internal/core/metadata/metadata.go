@@ -9,10 +9,12 @@ import (
 	"time"
 
 	"rmq/broker/internal/core/conf"
+	"rmq/broker/internal/core/env"
 	"rmq/broker/internal/core/feature"
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/metrics"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/names"
-	"rmq/broker/internal/core/node"
 	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/tablelog"
 	"rmq/broker/internal/core/tables"
@@ -21,13 +23,14 @@ import (
 	"rmq/internal/server/quota"
 	"rmq/message"
 	"rmq/remoting/protocol"
-	"rmq/replication"
 )
 
 // Service has the metadata that administrators change: topics, consumer groups, users, and deleted topics.
 type Service struct {
 	feature.Base
-	*node.Node
+	*env.Env
+	lead   *lead.Lead
+	store  *msgstore.Store
 	tables *tables.Log
 
 	Quotas quota.Book
@@ -47,8 +50,8 @@ type Service struct {
 }
 
 // New makes the feature and registers its tables.
-func New(n *node.Node, log *tables.Log) *Service {
-	svc := &Service{Node: n, tables: log}
+func New(e *env.Env, l *lead.Lead, store *msgstore.Store, log *tables.Log) *Service {
+	svc := &Service{Env: e, lead: l, store: store, tables: log}
 	svc.Quotas.Rates = svc.ratesOf
 	log.Register(tables.Spec{
 		Name:      TopicsName,
@@ -82,7 +85,7 @@ func New(n *node.Node, log *tables.Log) *Service {
 		Reset:     func() { _ = svc.Deletions.takeIn([]byte("{}"), true) }, // that text has no damage
 		Confirmed: true,
 		LogOnly:   true,
-		Backed:    func() bool { return n.Conf().Tiered() }, // deleted messages stay in the bucket for longer than in the log
+		Backed:    func() bool { return e.Conf().Tiered() }, // deleted messages stay in the bucket for longer than in the log
 		Progress:  true,                                     // a file that is ahead of the log deletes nothing
 		Eager:     true,
 	})
@@ -112,8 +115,8 @@ func (svc *Service) applyGroups(text []byte, whole bool) error {
 func (svc *Service) Options() *ManagerOptions {
 	o := Alone(&svc.Settings, svc.tables, svc.Clock)
 	o.Memory = svc.Memory
-	o.StateVersion = svc.StateVersion
-	o.Leads = svc.Leads
+	o.StateVersion = svc.lead.Epoch
+	o.Leads = svc.lead.Leads
 	o.Logger = svc.Log
 	return o
 }
@@ -135,11 +138,11 @@ func (svc *Service) LoadManagers(o *ManagerOptions) error {
 	return errors.Join(svc.Topics.load(), svc.Groups.load(), svc.Users.load())
 }
 
-// TakeOver gives the topics a new epoch, by which name servers recognise the newer leader.
-func (svc *Service) TakeOver(st replication.Status) {
+// Lead gives the topics a new epoch, by which name servers recognise the newer leader.
+func (svc *Service) Lead(t *lead.Term) {
 	svc.Users.lead()
 	svc.Deletions.takeOver()
-	if st.Mode.Properties().Replicated() {
+	if t.Mode.Replicated() {
 		svc.Topics.renew()
 	}
 }
@@ -175,7 +178,7 @@ func (o *ManagerOptions) Conf() *conf.Config {
 // Lookup reads the message at a position that a client has given. It hides the broker's tables, expired messages
 // and those of deleted topics from clients.
 func (svc *Service) Lookup(pos int64) (*engine.ReadResult, error) {
-	r, err := svc.Store.Lookup(pos)
+	r, err := svc.store.Backend.Lookup(pos)
 	if err != nil {
 		return r, err
 	}
@@ -208,7 +211,7 @@ func (svc *Service) Barred(group, topic string) *reject.Error {
 	g := svc.Groups.Get(group)
 	t := svc.Topics.Get(topic)
 	switch {
-	case g == nil && !svc.Leads():
+	case g == nil && !svc.lead.Leads():
 		// The request has created the group here, and the leader's table has replaced that since.
 	case g == nil:
 		return reject.New(protocol.ResponseSubscriptionGroupNotExist, "consumer group "+group+" has been deleted")
@@ -244,7 +247,7 @@ func CreateContext() (context.Context, context.CancelFunc) {
 
 // ApplyOrder applies the order configuration of a name server.
 func (svc *Service) ApplyOrder(ctx context.Context, table map[string]string) {
-	if svc.Leads() {
+	if svc.lead.Leads() {
 		svc.Topics.ApplyOrder(ctx, table)
 	}
 }

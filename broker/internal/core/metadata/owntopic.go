@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"slices"
 
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/names"
-	"rmq/broker/internal/core/node"
 	"rmq/message"
 )
 
@@ -82,9 +82,9 @@ func (svc *Service) NameOwnTopic(place []byte, props message.Properties) message
 	return message.AppendProperty(others, names.PropRetryTopic, string(full))
 }
 
-// RetryDraft is [node.RetryDraft] with the full name of the message's own topic.
-func (svc *Service) RetryDraft(m *message.Record) node.Draft {
-	d := node.RetryDraft(m)
+// RetryDraft is [msgstore.RetryDraft] with the full name of the message's own topic.
+func (svc *Service) RetryDraft(m *message.Record) msgstore.Draft {
+	d := msgstore.RetryDraft(m)
 	if place := names.Destination(m); names.IsOfGroup(place) {
 		if own := svc.OwnTopic(place, m.Properties); own != nil {
 			d.Replace(names.PropRetryTopic, string(own))

@@ -82,7 +82,7 @@ func (svc *Service) BucketRetention(topic string) time.Duration {
 // Expired reports whether a record is older than the reserve.time of its topic. The log may still have it.
 func (svc *Service) Expired(r *message.Record) bool {
 	own := reserveTime(svc.Topics.GetBytes(r.Topic))
-	return own > 0 && r.StoreTimestamp < svc.Can.Ager.RetentionTime().Add(-own).UnixMilli()
+	return own > 0 && r.StoreTimestamp < svc.store.RetentionTime().Add(-own).UnixMilli()
 }
 
 // Run implements [feature.Feature]. Each node expires its own queues, as it does its segments.
@@ -92,7 +92,7 @@ func (svc *Service) Run(g *run.Group) {
 		const rounds = 6
 		for run.Sleep(ctx, rounds*svc.Conf().CleanResourceInterval, nil) {
 			if err := svc.ExpireTopics(ctx); err != nil {
-				svc.StoreTrouble.Log(svc.Log, "messages beyond the reserve.time of their topic are still in its queues, trying again", "err", err)
+				svc.store.Trouble.Log(svc.Log, "messages beyond the reserve.time of their topic are still in its queues, trying again", "err", err)
 			}
 		}
 		return nil
@@ -102,7 +102,7 @@ func (svc *Service) Run(g *run.Group) {
 // ExpireTopics removes the messages beyond the reserve.time of their topics from the queues. Their space is freed with their segments.
 func (svc *Service) ExpireTopics(ctx context.Context) error {
 	const batch = 1024 // topics; checkpoints wait meanwhile
-	now := svc.Can.Ager.RetentionTime()
+	now := svc.store.RetentionTime()
 	points := map[string]engine.LogPoint{}
 	for _, c := range svc.Topics.All() {
 		own := reserveTime(c)
@@ -110,7 +110,7 @@ func (svc *Service) ExpireTopics(ctx context.Context) error {
 			continue
 		}
 		if last := now.Add(-own).UnixMilli() - 1; svc.hasMessageUntil(c.TopicName, last) {
-			points[c.TopicName] = engine.LogPoint{Pos: svc.Store.Dispatched(), Time: last, ByAge: true}
+			points[c.TopicName] = engine.LogPoint{Pos: svc.store.Dispatched(), Time: last, ByAge: true}
 		}
 		if len(points) == batch {
 			if err := svc.expire(points); err != nil {
@@ -125,7 +125,7 @@ func (svc *Service) ExpireTopics(ctx context.Context) error {
 // expire removes the messages of topics before their points, and records that.
 func (svc *Service) expire(points map[string]engine.LogPoint) error {
 	before := svc.sumOfFirstOffsets(points)
-	_, err := svc.Can.Remover.RemoveBefore(points)
+	_, err := svc.store.RemoveBefore(points)
 	if n := svc.sumOfFirstOffsets(points) - before; n > 0 {
 		evidence.ExpireMessage.Record(svc.Log, n).Info("messages expired", "topics", len(points), "why", "reserve.time")
 	}
@@ -134,9 +134,9 @@ func (svc *Service) expire(points map[string]engine.LogPoint) error {
 
 func (svc *Service) sumOfFirstOffsets(topics map[string]engine.LogPoint) (sum int64) {
 	for topic := range topics {
-		queues, _ := svc.Can.Remover.QueuesOf(topic)
+		queues, _ := svc.store.QueuesOf(topic)
 		for id := range queues {
-			low, _, _ := svc.Local().QueueRange(topic, id)
+			low, _, _ := svc.store.Local().QueueRange(topic, id)
 			sum += low
 		}
 	}
@@ -145,8 +145,8 @@ func (svc *Service) sumOfFirstOffsets(topics map[string]engine.LogPoint) (sum in
 
 // hasMessageUntil reports whether a queue of a topic may begin with a message of that time or earlier.
 func (svc *Service) hasMessageUntil(topic string, millis int64) bool {
-	store := svc.Local()
-	queues, _ := svc.Can.Remover.QueuesOf(topic)
+	store := svc.store.Local()
+	queues, _ := svc.store.QueuesOf(topic)
 	for id := range queues {
 		if low, high, _ := store.QueueRange(topic, id); low < high {
 			if first, err := store.StoreTime(topic, id, low); err != nil || first <= millis {

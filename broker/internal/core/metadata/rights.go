@@ -61,9 +61,9 @@ func (svc *Service) CheckAt(who acl.Caller, pos int64, oneOf acl.Actions) error 
 	if !who.Limited() {
 		return nil
 	}
-	if !svc.Leads() {
+	if !svc.lead.Leads() {
 		ctx, cancel := context.WithTimeout(context.Background(), CopyWait)
-		_ = svc.Store.WaitDispatchedPos(ctx, pos+1) // lookup fails if the message has not come
+		_ = svc.store.WaitDispatchedPos(ctx, pos+1) // lookup fails if the message has not come
 		cancel()
 	}
 

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/broker/internal/addon/txn/transaction"
 	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/tablelog"
 	"rmq/internal/disk/format"
@@ -23,7 +22,7 @@ const (
 	TopicBenchmark    = "BenchmarkTest"
 	TopicOffsetMoved  = "OFFSET_MOVED_EVENT"
 	TopicTransHalf    = format.HalfTopic
-	TopicTransOp      = transaction.OpTopic
+	TopicTransOp      = "RMQ_SYS_TRANS_OP_HALF_TOPIC"
 	TopicTransMaxTime = format.GivenUpTopic
 	topicTrace        = "RMQ_SYS_TRACE_TOPIC"
 	topicCheckpoint   = "CHECKPOINT_TOPIC"
@@ -75,6 +74,26 @@ var sendForbiddenTopics = []string{
 // ToolsGroup is the group under which tools read.
 const ToolsGroup = "TOOLS_CONSUMER"
 
+// TransactionGroup is the group whose offsets are the progress of the checks of transactions.
+const TransactionGroup = "CID_RMQ_SYS_TRANS"
+
+// LiteQueue is the queue of a parent topic that has the messages of all its lite topics.
+const LiteQueue = 0
+
+// Documents of add-ons, which a slave fetches from Apache's master too.
+const (
+	DelayOffsetName = "delayOffset"        // the progress of each delay level
+	TimerName       = "timerProgress"      // the progress of timed messages
+	ModesName       = "messageRequestMode" // which consumer groups pop
+)
+
+// ExtForm selects the form of the timer's progress. Our slaves request the whole state. Apache's do not set the field, and get
+// the file timercheck.
+const (
+	ExtForm   = "form"
+	FormState = "state"
+)
+
 // SystemGroups exist from the start, with the default configuration.
 var SystemGroups = []string{
 	ToolsGroup,
@@ -84,7 +103,7 @@ var SystemGroups = []string{
 	"CID_ONSAPI_PULL",
 	"CID_ONSAPI_PERMISSION",
 	"CID_ONSAPI_OWNER",
-	transaction.Group,
+	TransactionGroup,
 }
 
 // IsSystemGroup reports whether a group is created even without autoCreateSubscriptionGroup.

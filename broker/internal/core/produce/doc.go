@@ -12,12 +12,10 @@
 //		the rights that a send needs beyond that to its topic
 //	sendtime
 //		where sends spend their time, for the metrics and the benchmark
-//	transform uniqkey recall
-//		changes to a message; its unique key; timed messages and their recall
+//	uniqkey addons
+//		the unique key of a message; where add-ons take part
 //	sendback reply
 //		retries and dead letters; replies to requests
-//	transactions txmetrics
-//		the wire side of package transaction
 //	forward abandoned resend
 //		sends that a follower passes on to its leader; those that are too old; those that meet a change of leader
 package produce

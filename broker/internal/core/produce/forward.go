@@ -9,14 +9,14 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/env"
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/resend"
 	"rmq/broker/internal/core/rpc"
 	"rmq/internal/base/run"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
-	"rmq/replication"
 )
 
 // forwarder passes sends that reach a follower or a former master on to the leader, because Apache's clients look for the
@@ -38,7 +38,7 @@ type forwarder struct {
 
 	Mu      sync.Mutex
 	Since   time.Time // when the first send began to wait for a leader; zero while none waits
-	changes int64     // Node.LeaderChanges at that time
+	changes int64     // Lead.Changes at that time
 	led     bool      // there was a leader at the last call of follow
 	refused refusedBy // the latest refusal, see doubts
 	Reached time.Time // when this node last led or had a connection to the leader; zero: never
@@ -87,7 +87,7 @@ func (svc *Service) newForwarder() *forwarder {
 func (f *forwarder) Way() bool {
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
-	if !f.svc.Mode().FailsOver() || !f.enabled() || f.Reached.IsZero() {
+	if !f.svc.lead.Mode().FailsOver() || !f.enabled() || f.Reached.IsZero() {
 		return false
 	}
 	return time.Since(f.Reached) < ReachGrace
@@ -95,7 +95,7 @@ func (f *forwarder) Way() bool {
 
 // enabled is false also while this node's links pass no large messages: they would wait there until their clients give up.
 func (f *forwarder) enabled() bool {
-	return f.svc.Forwards() && !f.svc.Impairment().Cut
+	return f.svc.lead.Forwards() && !f.svc.lead.Impairment().Cut
 }
 
 // reachLeader keeps a connection to the leader, and registers again when this node starts or stops being a way to it.
@@ -122,11 +122,11 @@ func (f *forwarder) reachLeader(ctx context.Context) error {
 
 // Look checks whether this node is a way to the leader, and records the time if it is.
 func (f *forwarder) Look(ctx context.Context) {
-	if !f.svc.Mode().FailsOver() {
+	if !f.svc.lead.Mode().FailsOver() {
 		return
 	}
-	reaches := len(f.svc.Store.Status().Peers) > 0 // a leader without followers would only be a way to itself
-	if !f.svc.Elected() {
+	reaches := len(f.svc.lead.Peers()) > 0 // a leader without followers would only be a way to itself
+	if !f.svc.lead.Role().Elected() {
 		reaches = f.leader() != nil || f.connect(ctx) != nil
 	}
 	if reaches {
@@ -138,16 +138,16 @@ func (f *forwarder) Look(ctx context.Context) {
 
 // hear handles the answer of a name server to a registration.
 func (f *forwarder) hear(resp *protocol.Command) {
-	f.svc.InRoutes.Store(resp.GetString("writeForwarding") == "true")
+	f.svc.lead.InRoutes.Store(resp.GetString("writeForwarding") == "true")
 }
 
 // forwards reports whether a send that this node cannot store is to be forwarded or parked, rather than refused.
 func (svc *Service) forwards(h *protocol.SendHeader) bool {
 	switch {
-	case svc.TakesSends():
+	case svc.lead.TakesSends():
 		return false
 	case len(h.ForwardedFor) > 0:
-		return svc.nextLeader() && !svc.Leads()
+		return svc.nextLeader() && !svc.lead.Leads()
 	}
 	return svc.Forwarder.enabled()
 }
@@ -155,10 +155,10 @@ func (svc *Service) forwards(h *protocol.SendHeader) bool {
 // nextLeader reports whether this node leads, or is about to. In a pair it asks the log, because the former master may
 // follow and forward before the log has reported the new role here.
 func (svc *Service) nextLeader() bool {
-	if svc.InPair() {
-		return svc.Store.Status().Role == replication.Leader
+	if svc.lead.InPair() {
+		return svc.lead.LogRole().IsLeader()
 	}
-	return svc.Elected()
+	return svc.lead.Role().Elected()
 }
 
 // forward passes a send on, or parks it until there is a leader, and reports whether it did either. Called on the
@@ -194,7 +194,7 @@ func (svc *Service) forwardSlowly(cs *sendConn, req *protocol.Command, h *protoc
 			return true
 		case l != nil:
 			// The link broke in the meantime: wait for the next one.
-		case svc.TakesSends():
+		case svc.lead.TakesSends():
 			svc.sendSlowly(cs, req)
 			return true
 		default:
@@ -206,7 +206,7 @@ func (svc *Service) forwardSlowly(cs *sendConn, req *protocol.Command, h *protoc
 // runParked schedules the parked sends of a connection, and reports whether it could. Sends that wait for a leader get
 // a goroutine of their own, so that they do not occupy the workers.
 func (svc *Service) runParked(p parkedSends) bool {
-	if f := svc.Forwarder; f != nil && !svc.TakesSends() {
+	if f := svc.Forwarder; f != nil && !svc.lead.TakesSends() {
 		f.Parked.Add(1)
 		ok := svc.Tasks.TryGo("forward", func(context.Context) error {
 			defer f.Parked.Add(-1)
@@ -224,7 +224,7 @@ func (svc *Service) runParked(p parkedSends) bool {
 // leader returns the connection to the leader, or nil if there is none or it is broken.
 func (f *forwarder) leader() *leaderLink {
 	l := f.Link.Load()
-	if l == nil || f.svc.Role().Client != l.addr {
+	if l == nil || f.svc.lead.Role().LeaderAddr != l.addr {
 		return nil
 	}
 	select {
@@ -238,39 +238,31 @@ func (f *forwarder) leader() *leaderLink {
 
 // await blocks until there is a leader and returns the link to it. It returns nil when this node leads, or when there
 // was no leader for too long. If here is set, it waits only for this node to lead.
-func (f *forwarder) await(ctx context.Context, here bool) *leaderLink {
-	for !f.svc.TakesSends() {
+func (f *forwarder) await(ctx context.Context, here bool) (link *leaderLink) {
+	f.svc.lead.Await(ctx, func() bool {
+		if f.svc.lead.TakesSends() {
+			f.found()
+			return true
+		}
 		if !here {
-			if l := f.leader(); l != nil {
-				return l
-			}
-			if l := f.connect(ctx); l != nil {
-				return l
+			if link = f.leader(); link == nil {
+				link = f.connect(ctx)
 			}
 		}
-		if !f.Patient(time.Now()) {
-			return nil
-		}
-		if here && !f.svc.nextLeader() {
-			return nil
-		}
-		if !run.Sleep(ctx, rpc.LeaderPoll, nil) {
-			return nil
-		}
-	}
-	f.found()
-	return nil
+		return link != nil || !f.Patient(time.Now()) || here && !f.svc.nextLeader()
+	})
+	return link
 }
 
 // Patient reports whether to go on waiting for a leader. All waiting sends share one deadline.
 func (f *forwarder) Patient(now time.Time) bool {
-	if f.svc.CutOff() {
+	if f.svc.lead.CutOff() {
 		return false
 	}
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
 	// A send that began to wait just as a leader was found leaves its time behind, which must not shorten the next wait.
-	if changes := f.svc.LeaderChanges(); f.Since.IsZero() || f.changes != changes {
+	if changes := f.svc.lead.Changes(); f.Since.IsZero() || f.changes != changes {
 		f.Since = now
 		f.changes = changes
 	}
@@ -286,21 +278,21 @@ func (f *forwarder) found() {
 
 // connect connects to the leader that the log names.
 func (f *forwarder) connect(ctx context.Context) *leaderLink {
-	st := f.svc.Role()
-	if node.OtherLeader(st) == "" || f.doubts(st.Client, st.Epoch) {
+	st := f.svc.lead.Role()
+	if st.OtherLeader() == "" || f.doubts(st.LeaderAddr, st.Epoch) {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, node.LeaderDial)
+	ctx, cancel := context.WithTimeout(ctx, env.LeaderDial)
 	defer cancel()
-	conn, err := f.svc.Leader.Conn(ctx, st.Client)
+	conn, err := f.svc.Leader.Conn(ctx, st.LeaderAddr)
 	if err != nil {
 		return nil // it is gone, and the others are about to notice
 	}
 
 	// An election may have taken place while this node was connecting.
-	l := &leaderLink{conn: conn, addr: st.Client}
-	if now := f.svc.Role(); now.Epoch != st.Epoch {
+	l := &leaderLink{conn: conn, addr: st.LeaderAddr}
+	if now := f.svc.lead.Role(); now.Epoch != st.Epoch {
 		return nil
 	}
 	f.abandon(f.Link.Swap(l))
@@ -321,7 +313,7 @@ func (f *forwarder) leave(l *leaderLink) {
 	f.Mu.Lock()
 	f.refused = refusedBy{
 		addr:  l.addr,
-		epoch: f.svc.Role().Epoch,
+		epoch: f.svc.lead.Role().Epoch,
 		at:    time.Now(),
 	}
 	f.Mu.Unlock()
@@ -329,12 +321,12 @@ func (f *forwarder) leave(l *leaderLink) {
 }
 
 // follow is called when the leader changes or is lost.
-func (f *forwarder) follow(st replication.Status) {
+func (f *forwarder) follow(st lead.Role) {
 	if f == nil {
 		return
 	}
 	l := f.Link.Load()
-	outdated := l != nil && l.addr != st.Client
+	outdated := l != nil && l.addr != st.LeaderAddr
 	if outdated && f.Link.CompareAndSwap(l, nil) {
 		f.abandon(l)
 	}
@@ -342,10 +334,10 @@ func (f *forwarder) follow(st replication.Status) {
 
 	f.Mu.Lock()
 	defer f.Mu.Unlock()
-	if f.led || st.Client != "" {
+	if f.led || st.LeaderAddr != "" {
 		f.rejections.End()
 	}
-	f.led = st.Client != ""
+	f.led = st.LeaderAddr != ""
 }
 
 // abandon closes the link to a former leader after leaderAnswer, because that node may be frozen while clients wait.

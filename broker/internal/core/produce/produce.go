@@ -7,16 +7,15 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/broker/internal/addon/delay"
-	"rmq/broker/internal/addon/receive"
-	"rmq/broker/internal/addon/txn/transaction"
 	"rmq/broker/internal/core/clients"
+	"rmq/broker/internal/core/env"
 	"rmq/broker/internal/core/fair"
 	"rmq/broker/internal/core/feature"
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/metadata"
 	"rmq/broker/internal/core/metrics"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/names"
-	"rmq/broker/internal/core/node"
 	"rmq/broker/internal/core/register"
 	"rmq/broker/internal/core/rpc"
 	"rmq/engine"
@@ -25,19 +24,20 @@ import (
 	"rmq/internal/wire/acl"
 	"rmq/message"
 	"rmq/remoting/protocol"
-	"rmq/replication"
 )
 
-// Service takes messages from producers: sends, retries, transactions, recalls and replies.
+// Service takes messages from producers: sends, retries and replies.
 type Service struct {
 	feature.Base
-	*node.Node
+	*env.Env
+	lead     *lead.Lead
+	store    *msgstore.Store
 	mux      *rpc.Mux
 	meta     *metadata.Service
 	register *register.Service
 	clients  *clients.Service
-	delay    *delay.Service
-	receive  *receive.Service
+
+	AddOns
 
 	Conns     rpc.Slot[sendConn]
 	sendPool  sync.Pool
@@ -47,13 +47,11 @@ type Service struct {
 	SendBytes atomic.Int64 // their bytes
 
 	// Set by Load, so that a send need not compute them.
-	Transforms   []sendTransform
 	BrokerProps  message.Properties // this broker's cluster, region and trace switch, encoded once
 	region       []byte
 	traceOff     bool
 	uniqKeys     *uniqKeys
-	MaxSendBytes int64 // the limit of SendBytes
-	Transact     *transaction.Service
+	MaxSendBytes int64      // the limit of SendBytes
 	lateSends    run.Seldom // by client: a slow disk makes thousands late at once
 	Forwarder    *forwarder
 }
@@ -82,22 +80,22 @@ type sendConn struct {
 
 // New makes the feature.
 func New(
-	n *node.Node,
+	e *env.Env,
+	l *lead.Lead,
+	store *msgstore.Store,
 	mux *rpc.Mux,
 	meta *metadata.Service,
 	registry *register.Service,
 	members *clients.Service,
-	delays *delay.Service,
-	receiver *receive.Service,
 ) *Service {
 	svc := &Service{
-		Node:     n,
+		Env:      e,
+		lead:     l,
+		store:    store,
 		mux:      mux,
 		meta:     meta,
 		register: registry,
 		clients:  members,
-		delay:    delays,
-		receive:  receiver,
 	}
 	svc.Conns = rpc.NewSlot(svc.mux, func(c *rpc.Conn) *sendConn { return &sendConn{Conn: c, svc: svc} })
 	svc.sendPool = svc.newSendPool()
@@ -121,16 +119,6 @@ func (svc *Service) Routes(m *rpc.Mux) {
 
 	m.Register(protocol.RequestConsumerSendMsgBack, rpc.FamilySend, acl.Group("group", acl.Sub), svc.sendBack)
 	m.ReadsAtOffset(protocol.RequestConsumerSendMsgBack)
-	recall := m.ByLeader(rpc.Handle(svc.recallMessage))
-	m.Register(protocol.RequestRecallMessage, rpc.FamilySend, acl.Topic("topic", acl.Pub), recall)
-
-	// endNow ends a transaction on the reader if it can. Otherwise endTransaction does it on the executor.
-	m.Register(protocol.RequestEndTransaction, rpc.FamilyTransaction, endRight, svc.endTransaction)
-	m.Shortcut(protocol.RequestEndTransaction, svc.endNow)
-	resume := svc.mayResume(m.Relayed(rpc.Handle(svc.resumeCheck)))
-	m.Register(protocol.RequestResumeCheckHalfMessage, rpc.FamilyAdmin, resumeCheckRight, resume)
-	mayView := acl.TopicIfNamed("topic", acl.Sub|acl.Get)
-	m.Register(protocol.RequestGetTransactionState, rpc.FamilyQuery, mayView, rpc.Handle(svc.transactionState))
 }
 
 // Load implements [feature.Feature].
@@ -144,9 +132,6 @@ func (svc *Service) Load() error {
 	svc.traceOff = !c.TraceOn
 	svc.MaxSendBytes = min(svc.Memory.Limit.Of(memory.Storing), int64(c.MaxUnflushed))
 
-	// prepareTransaction refuses a delay, so it must see the message before the other two move it to their own topics.
-	svc.Transforms = []sendTransform{svc.prepareTransaction, svc.toTimer, svc.delayLevels(svc.delay.Delays())}
-	svc.Transact = svc.newTransactions()
 	svc.Forwarder = svc.newForwarder()
 	r := svc.register.Registrar
 	r.Way = svc.Forwarder.Way
@@ -166,11 +151,8 @@ func (svc *Service) Serve(g *run.Group) {
 	g.Go("notice freezes", svc.Forwarder.watchFreezes)
 }
 
-// SetMaster implements [feature.Feature].
-func (svc *Service) SetMaster(master bool) { svc.Transact.SetMaster(master) }
-
 // RoleChanged implements [feature.Feature].
-func (svc *Service) RoleChanged(st replication.Status) { svc.Forwarder.follow(st) }
+func (svc *Service) RoleChanged(st lead.Role) { svc.Forwarder.follow(st) }
 
 // Drained submits the sends that a connection has gathered. Called on its reader.
 func (svc *Service) Drained(c *rpc.Conn) {
@@ -186,9 +168,9 @@ func (svc *Service) Sweep(now time.Time) {
 	}
 	svc.gate.Sweep(clock())
 	limit := svc.SendLimits()
-	if svc.Mode().FailsOver() && svc.Standstill() != nil && !svc.Elected() {
+	if svc.lead.Mode().FailsOver() && svc.store.Standstill() != nil && !svc.lead.Role().Elected() {
 		// Another member is about to lead. End the waits now, so that clients which retry reach it in time.
-		limit = node.SendLimits{}
+		limit = env.SendLimits{}
 	}
 	svc.mux.EachConn(func(c *rpc.Conn) {
 		svc.Conns.Of(c).expire(now, limit)
@@ -209,10 +191,9 @@ var descForwarded = metrics.Desc("rmq_sends_forwarded_total",
 
 // Collect implements [feature.Feature].
 func (svc *Service) Collect(m metrics.Scrape) {
-	if svc.LeadMoves() {
+	if svc.lead.LeadMoves() {
 		m.Counter(descForwarded, svc.Forwarder.passed.Load())
 	}
-	svc.collectTransactions(m)
 	svc.collectTimes(m)
 	svc.collectTurns(m)
 }

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"rmq/broker/internal/core/conf"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/env"
 	"rmq/broker/internal/core/reject"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
@@ -212,7 +212,7 @@ func (r *replies) neighbors(ctx context.Context, to string) (*remoting.Client, [
 	if r.client == nil {
 		client, err := remoting.NewClient(context.WithoutCancel(ctx), remoting.ClientOptions{
 			Name:        "replies",
-			DialTimeout: node.LeaderDial,
+			DialTimeout: env.LeaderDial,
 			Dialer:      r.svc.Dialer(),
 			TLS:         r.svc.TLS.Client,
 			Credentials: r.svc.Conf().Node(),

@@ -83,11 +83,11 @@ func (svc *Service) checkTopicsOf(who acl.Caller, group string) *reject.Error {
 		}
 	}
 	retries := message.RetryPrefix + group
-	low, high, _ := svc.Store.QueueRange(retries, 0)
+	low, high, _ := svc.store.Backend.QueueRange(retries, 0)
 	if high <= low {
 		return nil
 	}
-	rec, err := svc.receive.RecordAt(retries, 0, high-1)
+	rec, err := svc.store.RecordAt(retries, 0, high-1)
 	if err != nil {
 		return reject.Of(err)
 	}

@@ -11,11 +11,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/broker/internal/addon/txn/transaction"
+	"rmq/broker/internal/core/env"
 	"rmq/broker/internal/core/fair"
 	"rmq/broker/internal/core/metadata"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/names"
-	"rmq/broker/internal/core/node"
 	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/stats"
 	"rmq/engine"
@@ -28,7 +28,7 @@ import (
 	"rmq/replication"
 )
 
-// sendOp is one message, one batch, or the end of a transaction, from its request to its answer. It comes from a pool.
+// sendOp is one message, one batch, or an [Outcome], from its request to its answer. It comes from a pool.
 //
 // The reader of the connection fills it in and hands it to the store. The store's completion answers, or the sweep
 // does if that takes too long. The later of submitter and completion returns it to the pool:
@@ -46,13 +46,13 @@ type sendOp struct {
 	ser    protocol.Serialize
 	oneway bool
 
-	draft  node.Draft
+	draft  msgstore.Draft
 	props  message.Properties // scratch
 	item   message.Properties // scratch, for a message of a batch
 	rec    []byte             // scratch, for small records
 	lent   *[]byte            // borrowed from package buffers, for large ones
 	stats  *stats.TopicStats
-	end    *transaction.End // nil for messages
+	end    Outcome // nil for messages
 	began  time.Time
 	times  sendTimes
 	charge quota.Charge
@@ -114,7 +114,7 @@ func (op *sendOp) release() {
 	op.stats = nil
 	op.end = nil
 	op.remark = ""
-	op.draft = node.Draft{}
+	op.draft = msgstore.Draft{}
 	op.resp = protocol.SendResponse{}
 	op.Record = nil
 	op.dropBatch()
@@ -195,7 +195,7 @@ func (svc *Service) ServeSend(cs *sendConn, req *protocol.Command) {
 		return
 	}
 
-	led := svc.TakesSends()
+	led := svc.lead.TakesSends()
 	topic, no := svc.checkSend(cs, h)
 	if no == nil {
 		no = svc.tooLargeToStore(int64(len(req.Body)))
@@ -207,7 +207,7 @@ func (svc *Service) ServeSend(cs *sendConn, req *protocol.Command) {
 	if no != nil {
 		switch {
 		case svc.forward(cs, req, h):
-		case !led && svc.TakesSends():
+		case !led && svc.lead.TakesSends():
 			// This node has become the leader since the check. The executor checks the send again.
 			cs.park(req)
 		default:
@@ -236,8 +236,8 @@ func (svc *Service) ServeSend(cs *sendConn, req *protocol.Command) {
 // that does not exist yet.
 func (svc *Service) checkSend(cs *sendConn, h *protocol.SendHeader) (*metadata.TopicRow, *reject.Error) {
 	c := svc.Conf()
-	if !svc.TakesSends() {
-		return nil, svc.NotLeading()
+	if !svc.lead.TakesSends() {
+		return nil, svc.lead.NotLeading()
 	}
 	// No route leads consumers to what this node would store.
 	if conflict := svc.register.Conflict(); conflict != nil {
@@ -331,12 +331,10 @@ func (svc *Service) prepareSend(
 			"batch request does not support retry topics and topics of more than %d bytes: %s", names.MaxTopicChars, to))
 	}
 
-	// From here on, every refusal must return op to the pool.
 	op := cs.newOp(req)
 	op.from = cs.originOf(h)
 	op.stats = stats
-	d := &op.draft
-	*d = node.Draft{
+	op.draft = msgstore.Draft{
 		Message: message.Message{
 			Topic:          to,
 			QueueID:        queue,
@@ -353,57 +351,50 @@ func (svc *Service) prepareSend(
 		Batch: h.Batch,
 	}
 	svc.setProperties(op, message.Properties(h.Properties), mode)
-	if err := d.Seen.Illegal; err != nil {
-		op.release()
-		return nil, reject.New(protocol.ResponseMessageIllegal, "the message is illegal: "+err.Error())
-	}
-	if no := queueByType(d, topic); no != nil {
-		op.release()
-		return nil, no
-	}
-
-	// The answer has the queue that the message is meant for. A transform may move it to a system topic first.
-	op.resp.QueueID = d.QueueID
-	for _, f := range svc.Transforms {
-		if no := f(d); no != nil {
-			op.release()
-			return nil, no
-		}
-	}
-	if d.Half != "" {
-		// A half message counts for its own topic only when it is committed.
-		op.stats = svc.Stats.Topic([]byte(d.Topic))
-	}
-
-	var no *reject.Error
-	if d.Batch {
-		no = svc.encodeBatch(op, topic)
-	} else {
-		no = encodeMessage(op)
+	no := svc.encode(op, topic)
+	if no == nil {
+		no = svc.charge(op, req, h, topic)
 	}
 	if no != nil {
 		op.release()
 		return nil, no
 	}
 
-	if topic.MessageType() == protocol.TypeLite {
-		if no := svc.receive.Lites.Admit(to, op.Record); no != nil {
-			op.release()
-			return nil, no
-		}
+	// The body belongs to the request, which op outlives.
+	op.draft.Body = nil
+	return op, nil
+}
+
+// encode turns the draft of op into records.
+func (svc *Service) encode(op *sendOp, topic *protocol.TopicConfig) (no *reject.Error) {
+	d := &op.draft
+	if err := d.Seen.Illegal; err != nil {
+		return reject.New(protocol.ResponseMessageIllegal, "the message is illegal: "+err.Error())
 	}
-	if no := svc.charge(op, req, h, topic); no != nil {
-		op.release()
-		return nil, no
-	}
-	if d.Due > 0 && !strings.HasPrefix(to, message.RetryPrefix) {
-		handle := recallHandle{to, c.BrokerName, d.Due, string(op.resp.TransactionID), d.Wait}
-		op.resp.RecallHandle = handle.append(nil)
+	if no := queueByType(d, topic); no != nil {
+		return no
 	}
 
-	// The body belongs to the request, which op outlives.
-	d.Body = nil
-	return op, nil
+	// The answer has the queue that the message is meant for. A transform may move it to a system topic first.
+	op.resp.QueueID = d.QueueID
+	if no := svc.Transform(d); no != nil {
+		return no
+	}
+	op.resp.RecallHandle = d.RecallHandle
+	if d.Half != "" {
+		// A half message counts for its own topic only when it is committed.
+		op.stats = svc.Stats.Topic([]byte(d.Topic))
+	}
+
+	if d.Batch {
+		no = svc.encodeBatch(op, topic)
+	} else {
+		no = encodeMessage(op)
+	}
+	if no == nil && topic.MessageType() == protocol.TypeLite && svc.AdmitLite != nil {
+		no = svc.AdmitLite(topic.TopicName, op.Record)
+	}
+	return no
 }
 
 // encodeMessage makes the record of a single message.
@@ -435,7 +426,7 @@ const (
 // setProperties gives the draft the properties that the client has set and those that a broker adds.
 func (svc *Service) setProperties(op *sendOp, sent message.Properties, mode draftMode) {
 	d := &op.draft
-	d.Seen = node.ScanProps(sent)
+	d.Seen = msgstore.ScanProps(sent)
 	if d.Batch {
 		// The header of a batch may have the keys of all its messages, and an id of its own. As in Apache 5, no
 		// message gets them.
@@ -462,7 +453,7 @@ func (svc *Service) setProperties(op *sendOp, sent message.Properties, mode draf
 // message without a unique key gets one.
 //
 // Properties are encoded as: name 0x01 value 0x02 name 0x01 value 0x02 ...
-func (svc *Service) appendOwn(op *sendOp, p, sent message.Properties, seen *node.Props) message.Properties {
+func (svc *Service) appendOwn(op *sendOp, p, sent message.Properties, seen *msgstore.Props) message.Properties {
 	// Most messages have no property that must be dropped, and theirs are copied in one piece.
 	if seen.OfBroker {
 		p = message.AppendPropertiesWithout(p, sent, names.PropCluster, names.PropRegion, names.PropTrace, names.PropPopCheckPoint)
@@ -505,7 +496,7 @@ func (cs *sendConn) place(ops []*sendOp, vec []*engine.Append) {
 
 	// The store takes a prefix of vec. Only the append after that prefix fails, and the rest is submitted again.
 	for n := 0; n < len(vec); {
-		k, err := svc.Store.SubmitFront(context.Background(), vec[n:])
+		k, err := svc.store.SubmitFront(context.Background(), vec[n:])
 		if err != nil && errors.Is(err, engine.ErrBusy) {
 			// The first attempt does not wait, which saves most sends a timer.
 			var more int
@@ -534,7 +525,7 @@ func (svc *Service) submitPatiently(vec []*engine.Append) (int, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), svc.Conf().PageCacheBusy)
 	defer cancel()
-	n, err := svc.Store.SubmitFront(ctx, vec)
+	n, err := svc.store.SubmitFront(ctx, vec)
 	for _, a := range vec[n:] {
 		a.NoWait = true
 	}
@@ -579,7 +570,7 @@ func (op *sendOp) finish(taken bool) {
 		// The end of a transaction succeeds once it is stored here, even if other nodes lack it.
 		storedEnd := op.end != nil && op.Err != nil && reject.Stored(op.Err)
 		if op.Err != nil && !storedEnd {
-			no := svc.RefusalOf(op.Err, taken)
+			no := svc.store.RefusalOf(op.Err, taken)
 			op.code = no.Code
 			op.remark = no.Remark
 			op.resp.Leader = []byte(no.Leader)
@@ -609,7 +600,7 @@ func (op *sendOp) count(taken bool) {
 	}
 	// A stored half message has begun its transaction, even if no slave has it.
 	if op.draft.Half != "" && (op.Err == nil || reject.InLog(op.Err)) {
-		svc.Transact.Prepared(op.draft.Half)
+		svc.Prepared(op.draft.Half)
 	}
 	if reject.UnlessStored(op.Err) != nil {
 		svc.Stats.SendFailed()
@@ -624,7 +615,7 @@ func (op *sendOp) count(taken bool) {
 // lateCode returns the response code of an operation that has waited too long. code and late name what it waits for.
 func (op *sendOp) lateCode(code protocol.ResponseCode, late error) protocol.ResponseCode {
 	switch {
-	case op.cs.svc.MayTruncate():
+	case op.cs.svc.lead.MayTruncate():
 		return protocol.ResponseServiceNotAvailable
 	case op.end != nil && !errors.Is(late, replication.ErrUnconfirmed):
 		return protocol.ResponseSuccess // the outcome of the transaction is decided
@@ -633,7 +624,7 @@ func (op *sendOp) lateCode(code protocol.ResponseCode, late error) protocol.Resp
 }
 
 // expire answers the operations that have waited too long for the store. They may still be stored.
-func (cs *sendConn) expire(now time.Time, limit node.SendLimits) {
+func (cs *sendConn) expire(now time.Time, limit env.SendLimits) {
 	cs.Mu.Lock()
 	defer cs.Mu.Unlock()
 	for op := cs.inflight.head; op != nil; {
@@ -648,7 +639,7 @@ func (cs *sendConn) expire(now time.Time, limit node.SendLimits) {
 		if op.state.Load()&opPlaced != 0 {
 			code := protocol.ResponseFlushDiskTimeout
 			patience := limit.Disk
-			late := cs.svc.Store.Late(op.Result.Pos + int64(op.Bytes()))
+			late := cs.svc.store.Late(op.Result.Pos + int64(op.Bytes()))
 			if errors.Is(late, replication.ErrReplicaTimeout) {
 				code = protocol.ResponseFlushSlaveTimeout
 				patience = limit.Replica
@@ -665,8 +656,8 @@ func (cs *sendConn) expire(now time.Time, limit node.SendLimits) {
 				op.code = op.lateCode(code, late)
 				op.remark = fmt.Sprintf("%sthe message is stored at %d, but not yet safe after %v: %v",
 					reject.UnknownOutcome, op.Result.Pos, patience, late)
-				if still := cs.svc.Standstill(); still != nil {
-					if op.end == nil && cs.svc.Mode().FailsOver() {
+				if still := cs.svc.store.Standstill(); still != nil {
+					if op.end == nil && cs.svc.lead.Mode().FailsOver() {
 						// Another member takes the lead and may lack the message. This code makes clients retry.
 						op.code = protocol.ResponseServiceNotAvailable
 					}

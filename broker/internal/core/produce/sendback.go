@@ -8,8 +8,8 @@ import (
 	"strconv"
 
 	"rmq/broker/internal/core/metadata"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/names"
-	"rmq/broker/internal/core/node"
 	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/rpc"
 	"rmq/internal/wire/remoting"
@@ -54,8 +54,8 @@ func (svc *Service) sendBack(c *remoting.Conn, req *protocol.Command) *protocol.
 
 // takeBack stores the retry or the dead letter for a request of sendBack.
 func (svc *Service) takeBack(req *protocol.Command, h *SendBackHeader) *reject.Error {
-	if !svc.Leads() {
-		return svc.NotLeading()
+	if !svc.lead.Leads() {
+		return svc.lead.NotLeading()
 	}
 	group := svc.meta.Groups.Find(h.Group)
 	if group == nil {
@@ -95,7 +95,7 @@ func (svc *Service) takeBack(req *protocol.Command, h *SendBackHeader) *reject.E
 		return reject.New(protocol.ResponseSystemError,
 			fmt.Sprintf("look message by offset failed, %d: %v", h.Offset, err))
 	}
-	var d node.Draft
+	var d msgstore.Draft
 	r.Each(func(rec []byte) {
 		var m message.Record
 		if err = message.ParseRecord(rec, &m); err == nil {
@@ -119,8 +119,8 @@ func (svc *Service) takeBack(req *protocol.Command, h *SendBackHeader) *reject.E
 		d.Replace(message.PropDelay, "-1")
 	} else {
 		// A group of lite topics does not read the retry. It is stored all the same, as the record for tools.
-		if group.LiteParent() != "" {
-			if err := svc.receive.Lites.Reopen(group, &d); err != nil {
+		if group.LiteParent() != "" && svc.RetryLite != nil {
+			if err := svc.RetryLite(group, &d); err != nil {
 				return reject.Of(err)
 			}
 		}
@@ -136,27 +136,25 @@ func (svc *Service) takeBack(req *protocol.Command, h *SendBackHeader) *reject.E
 	d.QueueID = rand.Int32N(max(topic.WriteQueueNums, 1))
 	d.V2 = len(topic.TopicName) > message.MaxTopicBytesV1
 	d.StoreHost = svc.StoreHost
-	if r.Bytes <= rpc.AsideBytes/2 && !svc.ColdAt(h.Offset) { // the message and its copy
+	if r.Bytes <= rpc.AsideBytes/2 && !svc.store.ColdAt(h.Offset) { // the message and its copy
 		defer svc.mux.StepAside(rpc.FamilySend).Return()
 	}
 	no := svc.putInternal(&d)
 	if no == nil {
-		svc.CountBack(h.Group, &d, names.IsDLQTopic(topic.TopicName))
+		svc.store.CountBack(h.Group, &d, names.IsDLQTopic(topic.TopicName))
 	}
 	return no
 }
 
 // putInternal runs the transforms over a message that the broker itself sends, stores it and waits for
 // it to be safe.
-func (svc *Service) putInternal(d *node.Draft) *reject.Error {
-	d.Seen = node.ScanProps(d.Properties)
+func (svc *Service) putInternal(d *msgstore.Draft) *reject.Error {
+	d.Seen = msgstore.ScanProps(d.Properties)
 	// The message has passed its transaction and its timer already.
 	d.Seen.Transaction = false
 	d.Seen.When.Timed = false
-	for _, f := range svc.Transforms {
-		if no := f(d); no != nil {
-			return no
-		}
+	if no := svc.Transform(d); no != nil {
+		return no
 	}
-	return svc.StoreInternal(d)
+	return svc.store.StoreInternal(d)
 }

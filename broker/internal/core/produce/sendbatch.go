@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"sync"
 
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/reject"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -21,7 +21,7 @@ var checkedBatches = sync.Pool{New: func() any { return new(message.CheckedBatch
 func (svc *Service) checkBatch(op *sendOp, topic *protocol.TopicConfig) {
 	d := &op.draft
 	forwarded := op.from != &op.cs.own // it may wait for its turn beyond the life of the request
-	if !svc.TakesBatches || forwarded || len(d.Body) < directBytes || topic.MessageType() == protocol.TypeLite {
+	if !svc.store.TakesBatches || forwarded || len(d.Body) < directBytes || topic.MessageType() == protocol.TypeLite {
 		return
 	}
 	op.Batch = checkedBatches.Get().(*message.CheckedBatch)
@@ -32,7 +32,7 @@ func (svc *Service) checkBatch(op *sendOp, topic *protocol.TopicConfig) {
 
 // storedAsSent reports whether the broker has nothing to change in the properties of a message.
 func storedAsSent(own message.Properties) bool {
-	seen := node.ScanProps(own)
+	seen := msgstore.ScanProps(own)
 	return seen.Uniq && !seen.OfBroker
 }
 
@@ -77,7 +77,7 @@ func (svc *Service) encodeBatch(op *sendOp, topic *protocol.TopicConfig) *reject
 		if keyed && bytes.Equal(rest, plain) {
 			return own
 		}
-		seen := node.ScanProps(own)
+		seen := msgstore.ScanProps(own)
 		if seen.Uniq && !seen.OfBroker {
 			plain = rest
 			return own

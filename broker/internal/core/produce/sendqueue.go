@@ -4,18 +4,18 @@ import (
 	"fmt"
 	"strconv"
 
-	"rmq/broker/internal/addon/receive/lite"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/msgstore"
+	"rmq/broker/internal/core/names"
 	"rmq/broker/internal/core/reject"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
 
 // queueByType moves a message to the queue that the type of its topic demands, whichever the producer has chosen.
-func queueByType(d *node.Draft, topic *protocol.TopicConfig) *reject.Error {
+func queueByType(d *msgstore.Draft, topic *protocol.TopicConfig) *reject.Error {
 	switch topic.MessageType() {
 	case protocol.TypeLite:
-		d.QueueID = lite.Queue
+		d.QueueID = names.LiteQueue
 	case protocol.TypePriority:
 		if d.Batch {
 			return queueOfBatch(d, topic)
@@ -44,7 +44,7 @@ func queueOfPriority(p message.Properties, chosen int32, topic *protocol.TopicCo
 
 // queueOfBatch moves a batch to the queue for the priority of its messages. They must agree, because a batch is stored
 // in one queue. Those without a priority may be in any.
-func queueOfBatch(d *node.Draft, topic *protocol.TopicConfig) *reject.Error {
+func queueOfBatch(d *msgstore.Draft, topic *protocol.TopicConfig) *reject.Error {
 	const anyQueue = -1
 	agreed := int32(anyQueue)
 	for own := range message.BatchProperties(d.Body) {

@@ -161,7 +161,7 @@ func (svc *Service) sendSlowly(cs *sendConn, req *protocol.Command) {
 		return
 	}
 
-	led := svc.TakesSends()
+	led := svc.lead.TakesSends()
 	op, no := func() (*sendOp, *reject.Error) {
 		found, no := svc.checkSend(cs, &h)
 		if no != nil {
@@ -182,7 +182,7 @@ func (svc *Service) sendSlowly(cs *sendConn, req *protocol.Command) {
 	if no != nil {
 		switch {
 		case svc.forwardSlowly(cs, req, &h):
-		case !led && svc.TakesSends(): // this node has become the leader since the check
+		case !led && svc.lead.TakesSends(): // this node has become the leader since the check
 			svc.sendSlowly(cs, req)
 		default:
 			svc.refuseSend(cs, req, no)

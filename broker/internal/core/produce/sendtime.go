@@ -59,7 +59,7 @@ func (svc *Service) timeSends(c *rpc.Conn, req *protocol.Command) {
 // sendEvents answers GET_SEND_EVENTS.
 func (svc *Service) sendEvents(x *rpc.Exchange, after *sendtime.Cursor) error {
 	report := svc.Times.Report(*after)
-	report.Leads = svc.Leads()
+	report.Leads = svc.lead.Leads()
 	return x.Body(report)
 }
 

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"rmq/broker/internal/core/metrics"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/names"
-	"rmq/broker/internal/core/node"
 )
 
 // The lag of groups.
@@ -68,16 +68,16 @@ func (svc *Service) Collect(m metrics.Scrape) {
 // would do so for each group. It forgets all now and then, since a log may be truncated.
 type storeTimes struct {
 	mu    sync.Mutex
-	known map[node.Queued]int64
+	known map[msgstore.Queued]int64
 	since time.Time
 }
 
-func (s *storeTimes) of(svc *Service, at node.Queued) int64 {
+func (s *storeTimes) of(svc *Service, at msgstore.Queued) int64 {
 	const most, life = 4096, time.Minute
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.known) >= most || time.Since(s.since) > life {
-		s.known = map[node.Queued]int64{}
+		s.known = map[msgstore.Queued]int64{}
 		s.since = time.Now()
 	}
 	if s.known[at] == 0 {
@@ -114,11 +114,11 @@ func (svc *Service) addLag(l groupLag, group, topic string) groupLag {
 		at := svc.ProgressOf(group, topic, id)
 		if at.End > at.Next {
 			l.behind += at.End - at.Next
-			earlier(&l.firstBehind, svc.times.of(svc, node.Queued{Topic: topic, Queue: id, Offset: at.Oldest}))
+			earlier(&l.firstBehind, svc.times.of(svc, msgstore.Queued{Topic: topic, Queue: id, Offset: at.Oldest}))
 		}
 		if at.End > at.Pulled {
 			l.ready += at.End - at.Pulled
-			earlier(&l.firstReady, svc.times.of(svc, node.Queued{Topic: topic, Queue: id, Offset: at.Waiting}))
+			earlier(&l.firstReady, svc.times.of(svc, msgstore.Queued{Topic: topic, Queue: id, Offset: at.Waiting}))
 		}
 	}
 	return l

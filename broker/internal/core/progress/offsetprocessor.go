@@ -5,10 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/broker/internal/addon/receive/pop"
 	"rmq/broker/internal/core/clients"
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/names"
-	"rmq/broker/internal/core/node"
 	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/rpc"
 	"rmq/engine"
@@ -22,7 +21,7 @@ func (svc *Service) queryOffset(x *rpc.Exchange, h *protocol.QueryOffsetHeader) 
 	if ok {
 		return x.Ext(protocol.OffsetResponse{Offset: offset})
 	}
-	if !svc.Leads() && svc.clients.Offsets.Table.Len() == 0 {
+	if !svc.lead.Leads() && svc.clients.Offsets.Table.Len() == 0 {
 		// This slave has not received the table yet. The group may have offsets, and would skip or repeat messages.
 		return reject.Errorf(protocol.ResponseSystemError,
 			"this broker does not lead and knows no consumer offsets yet: ask the master, or again later")
@@ -62,8 +61,8 @@ func (svc *Service) updateOffset(x *rpc.Exchange, h *updateOffsetHeader) error {
 	}
 
 	// Apache's tools set offsets with plain commits, which a group that pops would not read.
-	_, isLite := svc.LiteBinding(h.ConsumerGroup, h.Topic)
-	pops := svc.Leads() && svc.receive.Pops.Current(h.ConsumerGroup, h.Topic, *h.QueueID) != nil
+	isLite := svc.IsLite(h.ConsumerGroup, h.Topic)
+	pops := svc.lead.Leads() && svc.PopQueue(h.ConsumerGroup, h.Topic, *h.QueueID) != nil
 	switch {
 	case h.Reset, pops && !svc.isMember(x, h.ConsumerGroup):
 		return svc.setOffset(h)
@@ -98,35 +97,35 @@ func (svc *Service) isMember(x *rpc.Exchange, group string) bool {
 
 // setOffset moves a group to the offset in an administrator's commit.
 func (svc *Service) setOffset(h *updateOffsetHeader) error {
-	if !svc.Writes() {
-		return node.ErrNotWriting
+	if !svc.lead.Writes() {
+		return lead.ErrNotWriting
 	}
 	if *h.CommitOffset < 0 {
 		return reject.Invalidf("the offset is %d, use 0 or more", *h.CommitOffset)
 	}
-	_, end, _ := svc.Store.QueueRange(h.Topic, *h.QueueID)
+	_, end, _ := svc.store.QueueRange(h.Topic, *h.QueueID)
 	_, err := svc.MoveGroup(&GroupMove{
 		Group:   h.ConsumerGroup,
 		Topic:   h.Topic,
 		QueueID: *h.QueueID,
-		To:      pop.Position{Next: min(*h.CommitOffset, end)},
+		To:      clients.Position{Next: min(*h.CommitOffset, end)},
 		HandOut: svc.clients.Consumers.Find(h.ConsumerGroup) != nil,
 	})
 	if err != nil {
 		return err
 	}
-	return reject.UnlessStored(svc.receive.PersistProgress())
+	return reject.UnlessStored(svc.PersistProgress())
 }
 
 // maxOffset answers 30: the offset of the next message, or 0 for a queue that does not exist.
 func (svc *Service) maxOffset(x *rpc.Exchange, h *protocol.QueueHeader) error {
-	_, high, _ := svc.Store.QueueRange(h.Topic, h.QueueID)
+	_, high, _ := svc.store.QueueRange(h.Topic, h.QueueID)
 	return x.Ext(protocol.OffsetResponse{Offset: high})
 }
 
 // minOffset answers 31.
 func (svc *Service) minOffset(x *rpc.Exchange, h *protocol.QueueHeader) error {
-	low, _, _ := svc.QueueRange(h.Topic, h.QueueID)
+	low, _, _ := svc.store.QueueRange(h.Topic, h.QueueID)
 	return x.Ext(protocol.OffsetResponse{Offset: low})
 }
 
@@ -136,7 +135,7 @@ func (svc *Service) searchOffset(x *rpc.Exchange, h *protocol.SearchOffsetHeader
 	if strings.EqualFold(h.BoundaryType, protocol.BoundaryUpper) {
 		bound = engine.UpperBound
 	}
-	offset, err := svc.OffsetByTime(h.Topic, h.QueueID, h.Timestamp, bound)
+	offset, err := svc.store.OffsetByTime(h.Topic, h.QueueID, h.Timestamp, bound)
 	if err != nil {
 		return err
 	}
@@ -145,16 +144,16 @@ func (svc *Service) searchOffset(x *rpc.Exchange, h *protocol.SearchOffsetHeader
 
 // earliestStoreTime answers 32.
 func (svc *Service) earliestStoreTime(x *rpc.Exchange, h *protocol.QueueHeader) error {
-	low, _, _ := svc.Store.QueueRange(h.Topic, h.QueueID)
-	stored := svc.StoreTime(h.Topic, h.QueueID, low, -1)
+	low, _, _ := svc.store.Backend.QueueRange(h.Topic, h.QueueID)
+	stored := svc.store.StoreTimeOr(h.Topic, h.QueueID, low, -1)
 	return x.Ext(protocol.EarliestStoreTimeResponse{Timestamp: stored})
 }
 
 // cloneOffset answers 314: it copies the progress of one group to another. Without a topic it copies that in all topics
 // of the source. Apache intends the same, but does nothing in that case.
 func (svc *Service) cloneOffset(_ *rpc.Exchange, h *protocol.CloneGroupOffsetHeader) error {
-	if !svc.Writes() {
-		return node.ErrNotWriting
+	if !svc.lead.Writes() {
+		return lead.ErrNotWriting
 	}
 	topics := []string{h.Topic}
 	if strings.TrimSpace(h.Topic) == "" {
@@ -175,7 +174,7 @@ func (svc *Service) cloneOffset(_ *rpc.Exchange, h *protocol.CloneGroupOffsetHea
 			return err
 		}
 	}
-	return svc.receive.PersistProgress()
+	return svc.PersistProgress()
 }
 
 // topicsOf lists the topics in which a group has offsets, or positions in lite topics.
@@ -201,11 +200,11 @@ func (svc *Service) correctionOffset(x *rpc.Exchange, h *protocol.QueryCorrectio
 		if group == "" {
 			continue
 		}
-		if !svc.Writes() {
-			return node.ErrNotWriting
+		if !svc.lead.Writes() {
+			return lead.ErrNotWriting
 		}
 		svc.ForgetGroup(group)
-		if err := reject.UnlessStored(svc.receive.PersistProgress()); err != nil {
+		if err := reject.UnlessStored(svc.PersistProgress()); err != nil {
 			return err
 		}
 	}
@@ -213,7 +212,7 @@ func (svc *Service) correctionOffset(x *rpc.Exchange, h *protocol.QueryCorrectio
 	lowest := map[int32]int64{}
 	for _, group := range svc.clients.Offsets.GroupsOf(h.Topic) {
 		for id, offset := range svc.clients.Offsets.Offsets(group, h.Topic) {
-			low, _, _ := svc.Store.QueueRange(h.Topic, id)
+			low, _, _ := svc.store.Backend.QueueRange(h.Topic, id)
 			if offset < low {
 				continue // the queue no longer has this offset
 			}

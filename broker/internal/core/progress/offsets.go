@@ -1,13 +1,15 @@
 package progress
 
 import (
-	"rmq/broker/internal/addon/receive"
 	"rmq/broker/internal/core/clients"
+	"rmq/broker/internal/core/env"
 	"rmq/broker/internal/core/feature"
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/metadata"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/pull"
 	"rmq/broker/internal/core/rpc"
+	"rmq/broker/internal/core/tables"
 	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 )
@@ -15,30 +17,39 @@ import (
 // Service answers how far consumer groups are, and moves them, whether they pull, pop or consume lite topics.
 type Service struct {
 	feature.Base
-	*node.Node
+	*env.Env
+	lead    *lead.Lead
+	store   *msgstore.Store
 	meta    *metadata.Service
 	clients *clients.Service
 	pull    *pull.Service
-	receive *receive.Service
+	tables  *tables.Log
+	AddOns
 
 	times storeTimes
 }
 
 // New makes the feature.
 func New(
-	n *node.Node,
+	e *env.Env,
+	l *lead.Lead,
+	store *msgstore.Store,
+	log *tables.Log,
 	meta *metadata.Service,
 	members *clients.Service,
 	pulls *pull.Service,
-	receiver *receive.Service,
 ) *Service {
-	return &Service{
-		Node:    n,
+	svc := &Service{
+		Env:     e,
+		lead:    l,
+		store:   store,
 		meta:    meta,
 		clients: members,
 		pull:    pulls,
-		receive: receiver,
+		tables:  log,
 	}
+	meta.OnGone = svc.ForgetConsumers
+	return svc
 }
 
 // Routes implements [feature.Feature].

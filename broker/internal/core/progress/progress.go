@@ -1,12 +1,10 @@
 package progress
 
 import (
-	"slices"
 	"time"
 
-	"rmq/broker/internal/addon/receive"
-	"rmq/broker/internal/addon/receive/lite"
 	"rmq/broker/internal/core/clients"
+	"rmq/broker/internal/core/names"
 	"rmq/engine"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -16,7 +14,7 @@ import (
 // began or would begin, because a group that hangs at its first message lags too. Requests for a committed offset
 // never get that answer. Messages that retention has removed do not count as lag.
 func (svc *Service) ProgressOf(group, topic string, queueID int32) clients.Progress {
-	low, _, _ := svc.QueueRange(topic, queueID)
+	low, _, _ := svc.store.QueueRange(topic, queueID)
 	p := svc.storedProgress(group, topic, queueID)
 	p.Next = max(p.Next, min(low, p.End))
 	p.Pulled = max(p.Pulled, p.Next)
@@ -26,8 +24,8 @@ func (svc *Service) ProgressOf(group, topic string, queueID int32) clients.Progr
 // OldestOf returns the offset of the oldest message of a queue that a group has not consumed. Unlike ProgressOf it is exact for
 // any number of lite topics.
 func (svc *Service) OldestOf(group, topic string, queueID int32) int64 {
-	if c := svc.meta.Groups.Get(group); c != nil && c.LiteParent() == topic && queueID == lite.Queue {
-		return svc.receive.Lites.OldestOf(c)
+	if c := svc.liteGroup(group, topic); c != nil && queueID == names.LiteQueue {
+		return svc.Lites.OldestOf(c)
 	}
 	return svc.storedProgress(group, topic, queueID).Oldest
 }
@@ -36,23 +34,12 @@ func (svc *Service) OldestOf(group, topic string, queueID int32) int64 {
 func (svc *Service) storedProgress(group, topic string, queueID int32) clients.Progress {
 	g := []byte(group)
 	t := []byte(topic)
-	_, end, _ := svc.Store.QueueRange(topic, queueID)
-	c := svc.meta.Groups.Get(group)
-	if c != nil && c.LiteParent() == topic {
-		return svc.receive.Lites.ProgressOf(c, queueID, end)
+	_, end, _ := svc.store.QueueRange(topic, queueID)
+	if c := svc.liteGroup(group, topic); c != nil {
+		return svc.Lites.ProgressOf(c, queueID, end)
 	}
-	if q := svc.receive.Pops.Current(group, topic, queueID); q != nil {
-		open := q.Tally(svc.receive.Pops.Now().UnixMilli())
-		next := open.Next - open.Open
-		return clients.Progress{
-			Next:     next,
-			Pulled:   next + open.InFlight,
-			End:      max(end, open.Next), // the group may have popped since end was read
-			Oldest:   open.Low,
-			Waiting:  open.Visible,
-			Mode:     protocol.ProgressPop,
-			Retrying: open.Retrying,
-		}
+	if q := svc.PopQueue(group, topic, queueID); q != nil {
+		return q.Progress(end)
 	}
 
 	next, committed := svc.clients.Offsets.Query(g, t, queueID)
@@ -71,15 +58,10 @@ func (svc *Service) storedProgress(group, topic string, queueID int32) clients.P
 
 // IsConsumed reports whether a group is done with one message.
 func (svc *Service) IsConsumed(group, topic string, queueID int32, offset int64) (bool, error) {
-	if binding, ok := svc.LiteBinding(group, topic); ok {
-		rec, err := svc.receive.RecordAt(topic, queueID, offset)
-		if rec == nil {
-			return false, err
-		}
-		at := svc.receive.Lites.PositionOf(binding, lite.IDOf(receive.LiteTopicOf(rec)))
-		return offset < at.Next && !slices.Contains(at.Open, offset), nil
+	if svc.IsLite(group, topic) {
+		return svc.Lites.IsConsumed(group, topic, queueID, offset)
 	}
-	if q := svc.receive.Pops.Current(group, topic, queueID); q != nil {
+	if q := svc.PopQueue(group, topic, queueID); q != nil {
 		return q.Acknowledged(offset), nil
 	}
 	return offset < svc.storedProgress(group, topic, queueID).Next, nil
@@ -87,16 +69,16 @@ func (svc *Service) IsConsumed(group, topic string, queueID int32, offset int64)
 
 // StoreTimeFrom returns the store time of the oldest message from offset on, 0 if there is none.
 func (svc *Service) StoreTimeFrom(topic string, queueID int32, offset int64) int64 {
-	low, _, _ := svc.Store.QueueRange(topic, queueID)
+	low, _, _ := svc.store.Backend.QueueRange(topic, queueID)
 	offset = max(offset, low)
-	if svc.Cold(topic, queueID, offset) {
+	if svc.store.Cold(topic, queueID, offset) {
 		// A scrape must not wait for the bucket: it carries the alert that the bucket is away.
-		if near := svc.Tier.TimeNear(topic, queueID, offset); near > 0 {
+		if near := svc.store.Tier.TimeNear(topic, queueID, offset); near > 0 {
 			return near
 		}
-		offset, _, _ = svc.Local().QueueRange(topic, queueID)
+		offset, _, _ = svc.store.Local().QueueRange(topic, queueID)
 	}
-	return svc.StoreTime(topic, queueID, offset, 0)
+	return svc.store.StoreTimeOr(topic, queueID, offset, 0)
 }
 
 // consumeTimestampDefault is the default age of the first message for members that begin at a time. They may be set to
@@ -105,12 +87,12 @@ const consumeTimestampDefault = 30 * time.Minute
 
 // beginOf returns the first offset of a group in a queue without a committed one.
 func (svc *Service) beginOf(group, topic string, queueID int32) int64 {
-	low, high, _ := svc.QueueRange(topic, queueID)
+	low, high, _ := svc.store.QueueRange(topic, queueID)
 	members := svc.clients.Consumers.Find(group)
 	if members != nil && members.Broadcast() {
 		return high // each member keeps its own offsets
 	}
-	if !svc.Leads() && svc.clients.Offsets.Table.Len() == 0 {
+	if !svc.lead.Leads() && svc.clients.Offsets.Table.Len() == 0 {
 		return high // a slave that has not had the table yet
 	}
 
@@ -133,9 +115,9 @@ func (svc *Service) beginOf(group, topic string, queueID int32) int64 {
 		return low // it is not known where they would begin: count all there is
 	case from == protocol.ConsumeFromTimestamp:
 		since := svc.StoreClock.Now().Add(-consumeTimestampDefault).UnixMilli()
-		search := svc.OffsetByTime
-		if svc.Cold(topic, queueID, low) {
-			search = svc.Local().OffsetByTime // a scrape must not wait for the bucket
+		search := svc.store.OffsetByTime
+		if svc.store.Cold(topic, queueID, low) {
+			search = svc.store.Local().OffsetByTime // a scrape must not wait for the bucket
 		}
 		at, err := search(topic, queueID, since, engine.LowerBound)
 		if err == nil {
@@ -162,8 +144,8 @@ func (svc *Service) subscribed(g *clients.ConsumerGroupInfo) (topics []string, o
 
 	// Clients of the gRPC port pop the retry topic without a subscription. It counts once it has had a message.
 	retry := message.RetryPrefix + g.Group
-	_, end, _ := svc.Store.QueueRange(retry, 0)
-	if end > 0 && g.Subscription(retry) == nil && svc.receive.Pops.Current(g.Group, retry, 0) != nil {
+	_, end, _ := svc.store.QueueRange(retry, 0)
+	if end > 0 && g.Subscription(retry) == nil && svc.PopQueue(g.Group, retry, 0) != nil {
 		topics = append(topics, retry)
 	}
 	return topics, true
@@ -205,7 +187,7 @@ func (svc *Service) hasConsumed(g *clients.GroupOffsets) bool {
 func (svc *Service) EachConsumed(f func(group, topic string) bool) {
 	more := true
 	subscribes := map[string]bool{}
-	for parent, groups := range svc.receive.LiteGroups() {
+	for parent, groups := range svc.LiteGroups() {
 		for _, group := range groups {
 			subscribes[group] = true
 			more = more && f(group, parent)

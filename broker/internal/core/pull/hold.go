@@ -116,7 +116,7 @@ func (s *PullRequestHold) Hold(p *PullParams, deadline time.Time) {
 	if q == nil {
 		q = &heldQueue{key: key}
 		s.Table[key] = q
-		s.svc.Store.Watch(key.Topic, key.Queue)
+		s.svc.store.Watch(key.Topic, key.Queue)
 	}
 	q.push(h)
 	s.n++
@@ -124,7 +124,7 @@ func (s *PullRequestHold) Hold(p *PullParams, deadline time.Time) {
 
 	// Nothing announces a message that arrived between the empty read and the watch, nor a reset or a new subscription
 	// in that time. Check for them now that the pull is in the table.
-	_, high, ok := s.svc.Store.QueueRange(key.Topic, key.Queue)
+	_, high, ok := s.svc.store.QueueRange(key.Topic, key.Queue)
 	arrived := ok && high > h.offset && !h.beyond
 	missed := arrived ||
 		s.svc.clients.Offsets.HasReset(p.Group.GroupName, key.Topic, key.Queue) ||
@@ -303,7 +303,7 @@ func (s *PullRequestHold) Sweep(now time.Time) {
 		q.idle++
 		if q.idle > holdIdleSweep {
 			delete(s.Table, key)
-			s.svc.Store.Unwatch(key.Topic, key.Queue)
+			s.svc.store.Unwatch(key.Topic, key.Queue)
 		}
 	}
 	s.Mu.Unlock()
@@ -328,7 +328,7 @@ func (s *PullRequestHold) close() {
 	for key, q := range s.Table {
 		woken = s.pick(q, woken, everyPull)
 		delete(s.Table, key)
-		s.svc.Store.Unwatch(key.Topic, key.Queue)
+		s.svc.store.Unwatch(key.Topic, key.Queue)
 	}
 	s.Mu.Unlock()
 
@@ -373,7 +373,7 @@ func (h *heldPull) Run() {
 	}
 
 	// The group's offset may have moved while the pull was held: by a reset, or because this node began to lead.
-	if svc.Leads() {
+	if svc.lead.Leads() {
 		group := h.Group.GroupName
 		topic := op.Topic.TopicName
 		if !op.led || svc.clients.Offsets.HasReset(group, topic, h.queueID) {

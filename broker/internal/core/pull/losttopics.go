@@ -61,7 +61,7 @@ func (op *PullOp) ofLostTopic(group, topic []byte) (to int64, moved bool) {
 	if !svc.lost.has(group, topic, op.queueID, op.offset) {
 		return 0, false
 	}
-	if to, _, _ = svc.Store.QueueRange(op.Topic.TopicName, op.queueID); to >= op.offset {
+	if to, _, _ = svc.store.Backend.QueueRange(op.Topic.TopicName, op.queueID); to >= op.offset {
 		return 0, false
 	}
 	evidence.MoveOffset.Record(svc.Log, op.offset-to).Warn("a topic was lost or deleted: its consumer group begins again in the new one",

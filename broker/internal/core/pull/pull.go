@@ -10,8 +10,8 @@ import (
 
 	"rmq/broker/internal/core/clients"
 	"rmq/broker/internal/core/longpoll"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/names"
-	"rmq/broker/internal/core/node"
 	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/rpc"
 	"rmq/engine"
@@ -159,7 +159,7 @@ func (svc *Service) ServePull(cs *pullConn, req *protocol.Command) {
 		svc.clients.Offsets.Commit(h.ConsumerGroup, h.Topic, h.QueueID, h.CommitOffset)
 	}
 	// Only the leader hands out resets. One that a follower handed out would stay pending at the leader.
-	op.led = svc.Leads()
+	op.led = svc.lead.Leads()
 	if op.led && op.moved(h.ConsumerGroup, h.Topic) {
 		return
 	}
@@ -183,7 +183,7 @@ func (svc *Service) ServePull(cs *pullConn, req *protocol.Command) {
 	}
 
 	// The reader of the connection must not wait for a disk, so it reads from memory only.
-	behind := svc.Store.Dispatched() < svc.Store.Max()
+	behind := svc.store.Dispatched() < svc.store.Max()
 	done := op.read(true)
 	op.early = done && behind && op.endsAtQueueEnd()
 	if op.early {
@@ -206,7 +206,7 @@ const opBytes = 1280
 // family returns the executor for a read that may wait.
 func (p *PullParams) family() rpc.Family {
 	switch {
-	case p.cs.svc.Cold(p.Topic.TopicName, p.queueID, p.offset):
+	case p.cs.svc.store.Cold(p.Topic.TopicName, p.queueID, p.offset):
 		return rpc.FamilyCold
 	case p.lite:
 		return rpc.FamilyLitePull
@@ -224,7 +224,7 @@ func (op *PullOp) endsAtQueueEnd() bool {
 // checkPull validates a pull, in the same order as Apache, and fills in its group, topic and filter.
 func (svc *Service) checkPull(p *PullParams, h *protocol.PullHeader) (*reject.Error, Forbidden) {
 	c := svc.Conf()
-	if !c.SlaveRead && !svc.Leads() && !svc.InOldRoutes() {
+	if !c.SlaveRead && !svc.lead.Leads() && !svc.lead.InOldRoutes() {
 		const remark = "[REJECTREQUEST]system busy, start flow control for a while: " +
 			"this broker does not lead, and slaveReadEnable is false"
 		return reject.New(protocol.ResponseSystemBusy, remark), forbidNothing
@@ -239,7 +239,7 @@ func (svc *Service) checkPull(p *PullParams, h *protocol.PullHeader) (*reject.Er
 		return reject.New(protocol.ResponseNoPermission, remark), ForbidBroker
 	}
 	if no, why := svc.CheckConsumer(p, h.ConsumerGroup, h.Topic); no != nil {
-		if no.Code == protocol.ResponseTopicNotExist && svc.Leads() {
+		if no.Code == protocol.ResponseTopicNotExist && svc.lead.Leads() {
 			svc.lost.note(h.ConsumerGroup, h.Topic, h.QueueID, h.QueueOffset)
 		}
 		return no, why
@@ -381,7 +381,7 @@ func (op *PullOp) read(inMemory bool) bool {
 
 	// Read nothing while the connection has too many unsent bytes. Requests that were queued before its reader stopped
 	// must not add to them without bound.
-	if op.later = svc.Backlogged(op.cs.Wire); op.later {
+	if op.later = svc.store.Backlogged(op.cs.Wire); op.later {
 		return true
 	}
 	room := op.reading.Room
@@ -431,7 +431,7 @@ func (op *PullOp) read(inMemory bool) bool {
 	}
 
 	err := op.readScreened()
-	blocked := op.screen.HasRetries() && svc.Leads()
+	blocked := op.screen.HasRetries() && svc.lead.Leads()
 	if inMemory && (blocked || errors.Is(err, engine.ErrCold)) {
 		op.Result.Release()
 		return false
@@ -450,7 +450,7 @@ func (op *PullOp) read(inMemory bool) bool {
 
 func (op *PullOp) readScreened() error {
 	op.screen = Screen{}
-	err := op.cs.svc.Read(&op.Result, &op.query)
+	err := op.cs.svc.store.Read(&op.Result, &op.query)
 	op.screen.End(&op.Result)
 	return err
 }
@@ -461,14 +461,14 @@ const maxPullBytes = protocol.MaxFrameBytes - 64<<10
 // onDisk reports whether the records are so old that they have probably left the page cache.
 func (op *PullOp) onDisk() bool {
 	svc := op.cs.svc
-	if !svc.FarBack(svc.Store.Min()) {
+	if !svc.store.FarBack(svc.store.Min()) {
 		return false // not even the oldest record is that far back
 	}
-	entries, err := svc.Local().Entries(op.Topic.TopicName, op.queueID, op.offset, 1)
+	entries, err := svc.store.Local().Entries(op.Topic.TopicName, op.queueID, op.offset, 1)
 	if err != nil || len(entries) == 0 {
 		return false
 	}
-	return svc.FarBack(entries[0].Offset)
+	return svc.store.FarBack(entries[0].Offset)
 }
 
 // Run is the part of a pull that may wait for a disk.
@@ -494,15 +494,15 @@ func (op *PullOp) Run() {
 func (op *PullOp) readDisk() {
 	svc := op.cs.svc
 	switch {
-	case svc.Backlogged(op.cs.Wire):
+	case svc.store.Backlogged(op.cs.Wire):
 		op.again(unread)
 		return
 	case op.family() == rpc.FamilyCold: // the bucket has buffers of its own, and may take long
 	case op.starved:
-		op.reading = svc.AwaitRead(op.cs.Wire)
+		op.reading = svc.store.AwaitRead(op.cs.Wire)
 	default:
 		var ok bool
-		if op.reading, ok = svc.BeginRead(op.cs.Wire, op.next); !ok {
+		if op.reading, ok = svc.store.BeginRead(op.cs.Wire, op.next); !ok {
 			op.starved = true
 			svc.mux.Executors[rpc.FamilyCold].Offer(op)
 			return
@@ -513,8 +513,8 @@ func (op *PullOp) readDisk() {
 }
 
 // next yields the first message that the pull would get.
-func (op *PullOp) next(yield func(node.Queued) bool) {
-	yield(node.Queued{Topic: op.Topic.TopicName, Queue: op.queueID, Offset: op.offset})
+func (op *PullOp) next(yield func(msgstore.Queued) bool) {
+	yield(msgstore.Queued{Topic: op.Topic.TopicName, Queue: op.queueID, Offset: op.offset})
 }
 
 const unread = "responses wait to be read on this connection: ask again"
@@ -547,7 +547,7 @@ func (op *PullOp) finish() {
 		op.again("the subscription of the consumer group has changed: ask again")
 		return
 	}
-	if !op.led && svc.Leads() {
+	if !op.led && svc.lead.Leads() {
 		// This node has become the leader since the pull came, and the group may be ahead of its log.
 		held := op.held(op.began.Add(op.suspend))
 		op.Release()
@@ -568,7 +568,7 @@ func (op *PullOp) finish() {
 	}
 
 	stuck := op.screen.Refusal != nil && r.Count() == 0 && r.NextOffset <= op.offset
-	needsLeader := stuck && op.screen.HasRetries() && svc.LeaderAnswers()
+	needsLeader := stuck && op.screen.HasRetries() && svc.lead.Follows()
 	if no := op.screen.Refusal; stuck && !needsLeader {
 		op.resp = protocol.PullResponse{NextBeginOffset: op.offset}
 		op.end(no.Code, no.Remark)
@@ -578,7 +578,7 @@ func (op *PullOp) finish() {
 
 	code, next := pullCode(r, op.offset)
 	suggest := op.suggest()
-	beyond := code == protocol.ResponsePullOffsetMoved && !svc.Leads() && !svc.Conf().OffsetCheckInSlave
+	beyond := code == protocol.ResponsePullOffsetMoved && !svc.lead.Leads() && !svc.Conf().OffsetCheckInSlave
 	if beyond = beyond || needsLeader; beyond {
 		// This copy may lack messages that the leader has, and stores no dead letter. So the group keeps its offset and goes
 		// to the leader.
@@ -589,7 +589,7 @@ func (op *PullOp) finish() {
 
 	notFound := code == protocol.ResponsePullNotFound
 	leaderSuggested := beyond || suggest == protocol.MasterID
-	toLeader := notFound && leaderSuggested && svc.LeaderAnswers()
+	toLeader := notFound && leaderSuggested && svc.lead.Follows()
 	if notFound && op.suspend > 0 {
 		if err := svc.Holds.admit(op.cs); err != nil {
 			op.Refuse(err.Error())
@@ -617,12 +617,12 @@ func (op *PullOp) finish() {
 	}
 	c := svc.Conf()
 	if c.DisableSlowConsumers && r.LastPos >= 0 {
-		tooSlow := svc.Store.Max()-r.LastPos > int64(c.SlowConsumerBytes)
+		tooSlow := svc.store.Max()-r.LastPos > int64(c.SlowConsumerBytes)
 		if tooSlow {
 			svc.mux.Executors[rpc.FamilyAdmin].Submit(&slowConsumer{
 				svc:    svc,
 				group:  op.Group.GroupName,
-				behind: svc.Store.Max() - r.LastPos,
+				behind: svc.store.Max() - r.LastPos,
 			})
 		}
 	}
@@ -639,7 +639,7 @@ func (op *PullOp) finish() {
 
 // again makes the client repeat the pull at the same offset.
 func (op *PullOp) again(remark string) {
-	low, high, _ := op.cs.svc.Store.QueueRange(op.Topic.TopicName, op.queueID)
+	low, high, _ := op.cs.svc.store.Backend.QueueRange(op.Topic.TopicName, op.queueID)
 	op.resp = protocol.PullResponse{
 		NextBeginOffset: op.offset,
 		MinOffset:       low,
@@ -656,7 +656,7 @@ func (op *PullOp) suggest() int64 {
 	switch {
 	case !svc.Conf().SlaveRead:
 		return protocol.MasterID
-	case op.Result.LastPos >= 0 && svc.FarBack(op.Result.LastPos):
+	case op.Result.LastPos >= 0 && svc.store.FarBack(op.Result.LastPos):
 		return op.Group.WhichBrokerWhenConsumeSlowly
 	}
 	return op.Group.BrokerID
@@ -722,7 +722,7 @@ func (op *PullOp) note(code protocol.ResponseCode, next int64) {
 		// A new group has lost nothing, and a repeated pull nothing more.
 		if pulled, ok := svc.clients.Offsets.PullOffset(group, topic, op.queueID); ok {
 			from := max(op.offset, pulled)
-			svc.Missed(evidence.MoveOffset, op.Group.GroupName, op.Topic.TopicName, op.queueID, from, next-from)
+			svc.store.Missed(evidence.MoveOffset, op.Group.GroupName, op.Topic.TopicName, op.queueID, from, next-from)
 		}
 	}
 	if !svc.clients.Offsets.NotePull(group, topic, op.queueID, next) {
@@ -757,7 +757,7 @@ func (op *PullOp) moved(group, topic []byte) bool {
 
 // answerReset sends the client to the offset that a tool has set for its group.
 func (op *PullOp) answerReset(to int64) {
-	low, high, _ := op.cs.svc.Store.QueueRange(op.Topic.TopicName, op.queueID)
+	low, high, _ := op.cs.svc.store.Backend.QueueRange(op.Topic.TopicName, op.queueID)
 	op.resp = protocol.PullResponse{
 		NextBeginOffset: to,
 		MinOffset:       low,

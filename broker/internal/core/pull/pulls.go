@@ -5,20 +5,23 @@ import (
 	"time"
 
 	"rmq/broker/internal/core/clients"
+	"rmq/broker/internal/core/env"
 	"rmq/broker/internal/core/feature"
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/metadata"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/rpc"
 	"rmq/internal/base/run"
 	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
-	"rmq/replication"
 )
 
 // Service serves pulls.
 type Service struct {
 	feature.Base
-	*node.Node
+	*env.Env
+	lead    *lead.Lead
+	store   *msgstore.Store
 	lost    lostTopics
 	mux     *rpc.Mux
 	meta    *metadata.Service
@@ -28,7 +31,7 @@ type Service struct {
 	Holds       *PullRequestHold
 	selectors   selectors
 	PullPool    sync.Pool
-	PullTrouble node.Trouble
+	PullTrouble msgstore.Trouble
 	logged      run.Seldom // by group, see Screen
 	deadRetries deadRetries
 }
@@ -45,8 +48,8 @@ type pullConn struct {
 }
 
 // New makes the feature.
-func New(n *node.Node, mux *rpc.Mux, meta *metadata.Service, members *clients.Service) *Service {
-	svc := &Service{Node: n, mux: mux, meta: meta, clients: members}
+func New(e *env.Env, l *lead.Lead, store *msgstore.Store, mux *rpc.Mux, meta *metadata.Service, members *clients.Service) *Service {
+	svc := &Service{Env: e, lead: l, store: store, mux: mux, meta: meta, clients: members}
 	svc.Conns = rpc.NewSlot(svc.mux, func(c *rpc.Conn) *pullConn { return &pullConn{Conn: c, svc: svc} })
 	svc.Holds = newPullRequestHold(svc)
 	svc.PullPool = svc.newPullPool()
@@ -63,9 +66,9 @@ func (svc *Service) Routes(m *rpc.Mux) {
 }
 
 // RoleChanged wakes the pulls that wait for a leader, if there is one.
-func (svc *Service) RoleChanged(replication.Status) {
+func (svc *Service) RoleChanged(lead.Role) {
 	svc.deadRetries.forget()
-	if svc.Leads() || svc.LeaderAnswers() {
+	if svc.lead.Leads() || svc.lead.Follows() {
 		svc.Holds.wakeBeyond()
 	}
 }

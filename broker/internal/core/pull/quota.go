@@ -19,7 +19,7 @@ func (op *PullOp) reserve(deadline time.Time) bool {
 	}
 
 	// A pull of an empty queue is held as usual, and takes no place in the line.
-	if _, high, _ := svc.Store.QueueRange(op.Topic.TopicName, op.queueID); high <= op.offset {
+	if _, high, _ := svc.store.QueueRange(op.Topic.TopicName, op.queueID); high <= op.offset {
 		op.grant = quota.Unreserved(accounts)
 		return true
 	}

@@ -9,13 +9,13 @@ import (
 	"sync"
 	"time"
 
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/names"
 	"rmq/internal/base/config"
 	"rmq/internal/base/run"
 	"rmq/internal/server/health"
 	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
-	"rmq/replication"
 )
 
 // Replicas must agree on who may enter. The leader puts its switches of access control into the log, and the others
@@ -71,7 +71,7 @@ func (svc *Service) SetMaster(bool) {
 }
 
 // RoleChanged implements [feature.Feature].
-func (svc *Service) RoleChanged(replication.Status) {
+func (svc *Service) RoleChanged(lead.Role) {
 	run.Wake(svc.admission.kick)
 }
 
@@ -80,16 +80,16 @@ func (svc *Service) Admit() {
 	a := &svc.admission
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if svc.Writes() {
+	if svc.lead.Writes() {
 		a.starts, a.heard, a.due = time.Time{}, nil, nil
-		if !svc.Mode().FailsOver() {
+		if !svc.lead.Mode().FailsOver() {
 			clear(a.required) // the operator has made this node the master, and its settings count
 		}
 	}
 
 	before := a.fault
 	a.fault = svc.unfitLocked()
-	if d := svc.Can.Decliner; d != nil {
+	if d := svc.lead.Can.Decliner; d != nil {
 		d.DeclineLead(a.fault != nil || svc.Draining.Load())
 	}
 	if a.fault == nil {
@@ -236,7 +236,7 @@ func (svc *Service) hearLeader(others []replica) {
 // followMaster turns on the switches that a slave must have, whatever its file says. A raft member keeps its file's
 // value, since the files of all members together must be able to turn a switch off.
 func (svc *Service) followMaster() {
-	if svc.Mode().FailsOver() || svc.Role().Role != replication.Follower {
+	if svc.lead.Mode().FailsOver() || !svc.lead.Role().IsFollower() {
 		return
 	}
 	svc.configuring.Lock()
@@ -266,7 +266,7 @@ func (svc *Service) followMaster() {
 // hearMembers takes an elected leader's comparison. A switch goes off only if it is off at all members, so that one
 // wrong file does not open the group.
 func (svc *Service) hearMembers(others []replica) {
-	if len(others) == 0 && svc.Mode().HasSlaves() {
+	if len(others) == 0 && svc.lead.Mode().HasSlaves() {
 		return // a slave that has taken over does not list its former master, whose switches still count
 	}
 	for _, key := range switchKeys {
@@ -291,21 +291,21 @@ func turnedOn(others []replica, d *configDifference, end int64) bool {
 }
 
 // agree acts on a comparison that this node has made in a role.
-func (svc *Service) agree(ctx context.Context, role replication.Role, others []replica) {
+func (svc *Service) agree(ctx context.Context, role lead.Role, others []replica) {
 	switch {
-	case role != replication.Leader:
+	case !role.IsLeader():
 		svc.hearLeader(others)
 		svc.followMaster()
-	case svc.Mode().FailsOver():
+	case svc.lead.Mode().FailsOver():
 		svc.hearMembers(others)
 	}
 	svc.Admit()
 
 	switch {
-	case role != replication.Leader || !svc.Leads():
+	case !role.IsLeader() || !svc.lead.Leads():
 	case svc.Unfit() != nil:
 		svc.handOver(ctx, others)
-	case svc.Writes():
+	case svc.lead.Writes():
 		svc.publishSwitches(ctx)
 	}
 }
@@ -318,10 +318,10 @@ func (svc *Service) handOver(ctx context.Context, others []replica) {
 		lacks := func(key string) bool {
 			return r.keys[key] != "true" && slices.ContainsFunc(others, func(o replica) bool { return o.keys[key] == "true" })
 		}
-		if svc.Can.Switcher == nil || r.Suspended || r.keys[switchKeys[0]] != "true" || slices.ContainsFunc(switchKeys, lacks) {
+		if svc.lead.Can.Switcher == nil || r.Suspended || r.keys[switchKeys[0]] != "true" || slices.ContainsFunc(switchKeys, lacks) {
 			continue
 		}
-		err := svc.Can.Switcher.Transfer(ctx, r.id)
+		err := svc.lead.Can.Switcher.Transfer(ctx, r.id)
 		svc.Log.Warn("this node does not know who may enter, and hands the lead over", "to", r.id, "err", err)
 		if err == nil {
 			return

@@ -14,7 +14,7 @@ func (svc *Service) Conditions() (all []health.Condition) {
 	}
 	for _, d := range svc.Differences() {
 		if fault == nil || fault.Subject != d.key {
-			all = append(all, health.SettingsDiffer.Explained(svc.Describe(&d)).About(d.key).Do(svc.fixOf(&d)))
+			all = append(all, health.SettingsDiffer.Explained(svc.Explain(&d)).About(d.key).Do(svc.fixOf(&d)))
 		}
 	}
 
@@ -28,6 +28,6 @@ func (svc *Service) Conditions() (all []health.Condition) {
 
 // bucketPrecedesLead reports whether a rotation is under way, and this leader has not made the bucket restorable yet.
 func (svc *Service) bucketPrecedesLead() bool {
-	return svc.Conf().FormerNode != "" && svc.Tier != nil && svc.Writes() && svc.meta.Users.Table().Len() > 0 &&
-		svc.Tier.Stats().Restorable < svc.ledSince.Load()
+	return svc.Conf().FormerNode != "" && svc.store.Tier != nil && svc.lead.Writes() && svc.meta.Users.Table().Len() > 0 &&
+		svc.store.Tier.Restorable() < svc.ledSince.Load()
 }

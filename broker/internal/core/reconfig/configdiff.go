@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
+	"rmq/broker/internal/core/lead"
 	"rmq/internal/base/config"
 	"rmq/remoting/protocol"
-	"rmq/replication"
 )
 
 // Nodes that share a log compare their shared keys: a leader with all others, the others with their leader. Their
@@ -30,7 +30,7 @@ type configDifference struct {
 
 // watchConfig compares configurations until ctx ends. It also retries a change of the group that could not be applied.
 func (svc *Service) watchConfig(ctx context.Context) error {
-	if !svc.Role().Mode.Properties().Replicated() {
+	if !svc.lead.Role().Mode.Replicated() {
 		return nil
 	}
 
@@ -38,7 +38,7 @@ func (svc *Service) watchConfig(ctx context.Context) error {
 	var lastAt time.Time
 	for {
 		svc.retryShared()
-		st := svc.Store.Status()
+		st := svc.lead.LogRole()
 		version := svc.configVersion.Load()
 		others := svc.askReplicas(ctx, st)
 		now := svc.differencesFrom(others)
@@ -50,7 +50,7 @@ func (svc *Service) watchConfig(ctx context.Context) error {
 			last, lastAt = now, time.Now()
 		}
 		if version == svc.configVersion.Load() { // else the responses may be older than the settings here
-			svc.agree(ctx, st.Role, others)
+			svc.agree(ctx, st, others)
 		}
 
 		select {
@@ -101,8 +101,8 @@ func (svc *Service) fixOf(d *configDifference) string {
 	return fmt.Sprintf("mqadmin updateBrokerConfig %s -k %s -v VALUE", where, d.key)
 }
 
-// Describe returns a difference as a text for health checks.
-func (svc *Service) Describe(d *configDifference) string {
+// Explain returns a difference as a text for health checks.
+func (svc *Service) Explain(d *configDifference) string {
 	return fmt.Sprintf("%s is %s here and %s at %s, where the same messages are: %s",
 		d.key, d.here, d.there, d.node, svc.fixOf(d))
 }
@@ -118,7 +118,7 @@ func (svc *Service) Differences() []configDifference {
 // CompareConfig returns the shared keys in which this node differs from its leader and its peers. It skips nodes that
 // do not answer.
 func (svc *Service) CompareConfig(ctx context.Context) []configDifference {
-	return svc.differencesFrom(svc.askReplicas(ctx, svc.Store.Status()))
+	return svc.differencesFrom(svc.askReplicas(ctx, svc.lead.LogRole()))
 }
 
 // replica is another node with the same log.
@@ -131,11 +131,11 @@ type replica struct {
 func (r *replica) name() string { return r.id + " at " + r.addr }
 
 // askReplicas asks the leader and the peers for their settings. Apache's slaves are left out: they have other defaults.
-func (svc *Service) askReplicas(ctx context.Context, st replication.Status) (others []replica) {
-	if st.Role == replication.Follower {
-		others = append(others, replica{id: st.Leader, addr: st.Client})
+func (svc *Service) askReplicas(ctx context.Context, st lead.Role) (others []replica) {
+	if st.IsFollower() {
+		others = append(others, replica{id: st.Leader, addr: st.LeaderAddr})
 	}
-	for _, p := range st.Peers {
+	for _, p := range svc.lead.Peers() {
 		if !p.Stock {
 			others = append(others, replica{id: p.ID, addr: p.Client})
 		}

@@ -48,7 +48,7 @@ func LoadKept(fsys vfs.FS, file string) (map[string]keptChange, error) {
 // watchKept repairs the file of the kept changes from its .bak, and keeps it repaired while the broker runs.
 func (svc *Service) watchKept() {
 	if file := keptFile(svc.Conf()); svc.changes.KeepChanges {
-		if _, err := LoadKept(svc.Env.FS, file); err == nil { // WithKeptChanges has reported an error
+		if _, err := LoadKept(svc.FS, file); err == nil { // WithKeptChanges has reported an error
 			_ = svc.tables.Own.Load(file, tables.ValidJSON)
 		}
 	}
@@ -107,7 +107,7 @@ func WithKeptChanges(s *conf.Settings) (*conf.Settings, []config.Notice, error) 
 // earlier records of their keys.
 func (svc *Service) keepChanges(old *conf.Settings, changes []config.Change, saved bool) error {
 	file := keptFile(old.Get())
-	kept, err := LoadKept(svc.Env.FS, file)
+	kept, err := LoadKept(svc.FS, file)
 	if err != nil {
 		return err
 	}

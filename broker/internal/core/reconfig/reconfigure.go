@@ -8,10 +8,12 @@ import (
 	"sync/atomic"
 
 	"rmq/broker/internal/core/conf"
+	"rmq/broker/internal/core/env"
 	"rmq/broker/internal/core/feature"
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/metadata"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/names"
-	"rmq/broker/internal/core/node"
 	"rmq/broker/internal/core/register"
 	"rmq/broker/internal/core/rpc"
 	"rmq/broker/internal/core/tables"
@@ -33,7 +35,9 @@ type Options struct {
 // Service changes the configuration at run time, on this node and on all nodes that may replace it.
 type Service struct {
 	feature.Base
-	*node.Node
+	*env.Env
+	lead     *lead.Lead
+	store    *msgstore.Store
 	mux      *rpc.Mux
 	tables   *tables.Log
 	meta     *metadata.Service
@@ -49,7 +53,9 @@ type Service struct {
 
 // New makes the feature and registers its table.
 func New(
-	n *node.Node,
+	e *env.Env,
+	l *lead.Lead,
+	store *msgstore.Store,
 	mux *rpc.Mux,
 	log *tables.Log,
 	meta *metadata.Service,
@@ -57,7 +63,9 @@ func New(
 	o Options,
 ) *Service {
 	svc := &Service{
-		Node:      n,
+		Env:       e,
+		lead:      l,
+		store:     store,
 		mux:       mux,
 		tables:    log,
 		meta:      meta,
@@ -148,11 +156,11 @@ func (svc *Service) saveConfig(changes []config.Change) error {
 	}
 
 	acceptAny := func([]byte) error { return nil }
-	l, err := bakfile.Load(svc.Env.FS, svc.changes.ConfigFile, acceptAny)
+	l, err := bakfile.Load(svc.FS, svc.changes.ConfigFile, acceptAny)
 	if err == nil {
 		var text []byte
 		if text, err = config.Rewrite(l.Text, changes); err == nil {
-			err = bakfile.Save(svc.Env.FS, svc.changes.ConfigFile, text)
+			err = bakfile.Save(svc.FS, svc.changes.ConfigFile, text)
 		}
 	}
 	if err != nil {
@@ -169,12 +177,12 @@ func (svc *Service) reconfigure(by string, next *conf.Settings, changes []config
 	if err := c.CheckStart(&old.AccessConfig, svc.meta.Users.Table()); err != nil {
 		return err
 	}
-	if err := svc.Can.Tuner.Tune(c.EngineOptions()); err != nil {
+	if err := svc.store.Tune(c.EngineOptions()); err != nil {
 		return fmt.Errorf("nothing is changed: %w", err)
 	}
 
 	svc.Settings.Store(next)
-	version := svc.configVersion.Load().Next(svc.StateVersion(), svc.Clock().UnixMilli())
+	version := svc.configVersion.Load().Next(svc.lead.Epoch(), svc.Clock().UnixMilli())
 	svc.configVersion.Store(&version)
 	for _, change := range changes {
 		change = change.Shown()
@@ -182,10 +190,10 @@ func (svc *Service) reconfigure(by string, next *conf.Settings, changes []config
 	}
 
 	// Most code reads the settings at each use. The parts below keep a copy, or must act on a change.
-	if pair := svc.Can.Timeouts; pair != nil {
+	if pair := svc.lead.Can.Timeouts; pair != nil {
 		pair.SetSlaveTimeout(c.SlaveTimeout)
 	}
-	if pair := svc.Can.Pair; pair != nil && old.ControllerMode != c.ControllerMode {
+	if pair := svc.lead.Can.Pair; pair != nil && old.ControllerMode != c.ControllerMode {
 		pair.SetFailover(c.ControllerMode)
 		svc.register.Registrar.Reregister()
 	}
@@ -210,7 +218,7 @@ func (svc *Service) reconfigure(by string, next *conf.Settings, changes []config
 	ctx, cancel := metadata.CreateContext()
 	defer cancel()
 	switchedOn := c.AutoCreateTopic && !old.AutoCreateTopic
-	if switchedOn && svc.Leads() {
+	if switchedOn && svc.lead.Leads() {
 		queues := int32(c.DefaultTopicQueueNums)
 		_, err := svc.meta.Topics.CreateInternal(ctx, names.TopicAutoCreate, queues, names.PermTemplate, false, 0)
 		if err != nil {
@@ -227,7 +235,7 @@ func (svc *Service) reconfigure(by string, next *conf.Settings, changes []config
 func (svc *Service) Reload(next *conf.Settings) error {
 	defer run.Wake(svc.admission.kick)
 	changes, err := svc.reload(next)
-	if err != nil || !svc.Leads() {
+	if err != nil || !svc.lead.Leads() {
 		return err
 	}
 	var access []config.Setting
@@ -259,7 +267,7 @@ func (svc *Service) reload(next *conf.Settings) ([]config.Change, error) {
 	if len(changes) == 0 {
 		return nil, nil
 	}
-	if svc.Leads() {
+	if svc.lead.Leads() {
 		for _, c := range changes {
 			svc.admission.require(c.Key, "false", "") // the operator has spoken at the leader
 		}

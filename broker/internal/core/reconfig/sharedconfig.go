@@ -242,7 +242,7 @@ func (svc *Service) adoptLocked(doc []byte) error {
 	svc.shared.logged = in.Keys
 	defer svc.Admit()
 
-	role := svc.Role().Role
+	role := svc.lead.Role()
 	var news []config.Setting
 	for key, change := range in.Keys {
 		made := svc.shared.made.Keys[key].Number
@@ -250,10 +250,10 @@ func (svc *Service) adoptLocked(doc []byte) error {
 			svc.admission.require(key, change.Value, inLog)
 		}
 		isSwitch := slices.Contains(switchKeys, key)
-		if isSwitch && made == 0 && role == replication.Leader && svc.isOn(key) {
+		if isSwitch && made == 0 && role.IsLeader() && svc.isOn(key) {
 			continue // the log of a restored or converted store is older than the file
 		}
-		if svc.Mode().HasSlaves() && !svc.Conf().FailsOver() && !slices.Contains(accessKeys, key) {
+		if svc.lead.Mode().HasSlaves() && !svc.Conf().FailsOver() && !slices.Contains(accessKeys, key) {
 			continue // from a time with automatic failover; the log lacks the master's later changes
 		}
 		// A key that is not shared here is from a later release.
@@ -306,7 +306,7 @@ const shareLimit = 2 * time.Second
 // of members that have them, and complete reports whether all do. relayed means that the request came from another
 // member.
 func (svc *Service) share(settings []config.Setting, relayed bool) (remark string, complete bool) {
-	master := svc.Leads() && svc.Role().Mode.Properties().Replicated() && svc.Conf().NodeCredentials != ""
+	master := svc.lead.Leads() && svc.lead.Role().Mode.Replicated() && svc.Conf().NodeCredentials != ""
 	var keys []string
 	for _, s := range settings {
 		key := sharedKeys()[s.Key]
@@ -320,22 +320,22 @@ func (svc *Service) share(settings []config.Setting, relayed bool) (remark strin
 
 	ctx, cancel := context.WithTimeout(svc.Tasks.Context(), shareLimit)
 	defer cancel()
-	st := svc.Store.Status()
+	st := svc.lead.LogRole()
 	switch {
-	case st.Role == replication.Leader:
-		ours := slices.DeleteFunc(slices.Clone(st.Peers), func(p replication.Peer) bool { return p.Stock })
+	case st.IsLeader():
+		ours := slices.DeleteFunc(slices.Clone(svc.lead.Peers()), func(p replication.Peer) bool { return p.Stock })
 		return svc.shareAsLeader(ctx, keys, ours)
 	case relayed: // the leader sends it to the others
 		return "", true
-	case st.Role != replication.Follower || st.Client == "":
+	case !st.IsFollower() || st.LeaderAddr == "":
 		return "only this member has changed, as " + svc.groupName() + " has no leader: make the change again when it has one", false
 	}
 
 	// Only the leader can write the log, so a follower passes the change to it.
-	remark, err := svc.tellConfig(ctx, st.Client, svc.valuesOf(keys))
+	remark, err := svc.tellConfig(ctx, st.LeaderAddr, svc.valuesOf(keys))
 	if err != nil {
 		return fmt.Sprintf("only this member has changed, the leader at %s has not: %v: make the change again there",
-			st.Client, err), false
+			st.LeaderAddr, err), false
 	}
 	return remark, true
 }
@@ -374,7 +374,7 @@ func (svc *Service) shareAsLeader(
 	svc.configuring.Unlock()
 
 	logErr := svc.tables.Share(sharedConfigName, doc.encode())
-	if !svc.Mode().Consensus() {
+	if !svc.lead.Mode().Consensus() {
 		logErr = reject.UnlessStored(logErr) // a slave that is away gets it later
 	}
 	if logErr == nil {
@@ -406,7 +406,7 @@ func (svc *Service) shareAsLeader(
 	lacking = slices.DeleteFunc(lacking, func(s string) bool {
 		return s == ""
 	})
-	if !svc.Mode().FailsOver() && logErr == nil {
+	if !svc.lead.Mode().FailsOver() && logErr == nil {
 		return strings.Join(lacking, "; "), len(lacking) == 0
 	}
 	members := 1 + len(peers)

@@ -7,17 +7,17 @@ import (
 	"strings"
 
 	"rmq/broker/internal/core/conf"
+	"rmq/broker/internal/core/lead"
 	"rmq/internal/replica/ha"
 	"rmq/remoting/protocol"
-	"rmq/replication"
 )
 
 // claim describes a node that uses a broker name.
 type claim struct {
 	addr    string // for clients
 	name    string
-	status  replication.Status // zero for Apache's broker
-	members []string           // the replication addresses of its raft group; nil for a master or slave
+	status  lead.Role // zero for Apache's broker
+	members []string  // the replication addresses of its raft group; nil for a master or slave
 	master  bool
 	// slave is set at a configured slave without automatic failover, which leads only by an operator's decision.
 	slave bool
@@ -51,8 +51,8 @@ func (r *Registrar) ownClaim() claim {
 }
 
 // leadsOrWill includes a master that has just started, and waits for its slaves.
-func leadsOrWill(st replication.Status) bool {
-	return st.Role == replication.Leader || st.Role == replication.ReadOnly && st.Mode.Properties().HasSlaves()
+func leadsOrWill(st lead.Role) bool {
+	return st.IsLeader() || !st.IsFollower() && st.Mode.HasSlaves()
 }
 
 // memberAddrs returns the addresses in dLegerPeers. Loopback is another host in each raft group, so those addresses come
@@ -82,23 +82,23 @@ func (svc *Service) AddClaim(info map[string]string) {
 	c := svc.Conf()
 	info[keyName] = c.BrokerName
 	info[keyMembers] = strings.Join(memberAddrs(c), " ")
-	st := svc.Store.Status()
-	stray := st.Foreign || st.Role == replication.Follower && st.Quiet < 0
+	st := svc.lead.LogRole()
+	stray := st.Foreign || st.Unheard
 	info[keyYields] = strconv.FormatBool(stray || svc.Registrar.rival.Load() != nil)
 }
 
 // parseClaim reads the runtime information of the node at addr. Apache's broker reports no role, so listedAsMaster decides.
 func parseClaim(addr string, info map[string]string, listedAsMaster bool) claim {
 	c := claim{addr: addr, name: info[keyName], master: listedAsMaster, yields: info[keyYields] == "true"}
-	st, _, ok := replication.ParseInfo(info)
+	st, peers, ok := lead.ParseRole(info)
 	if !ok {
 		return c
 	}
 	c.status = st
 	c.master = leadsOrWill(st)
-	if st.Mode.Properties().HasMembers() {
+	if st.Mode.HasMembers() {
 		c.members = append([]string{}, strings.Fields(info[keyMembers])...)
-		for _, p := range st.Peers {
+		for _, p := range peers {
 			c.members = append(c.members, onHost(p.Addr, addr))
 		}
 	}
@@ -110,7 +110,7 @@ func (c *claim) otherLog(o *claim) bool {
 	switch {
 	case c.status.Origin != "" && o.status.Origin != "":
 		return c.status.Origin != o.status.Origin
-	case c.members != nil && c.status.Client == o.addr:
+	case c.members != nil && c.status.LeaderAddr == o.addr:
 		return false // it leads this raft group
 	case c.members == nil || o.members == nil:
 		return c.members != nil || o.members != nil

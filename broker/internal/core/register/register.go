@@ -16,8 +16,9 @@ import (
 	"time"
 
 	"rmq/broker/internal/core/conf"
+	"rmq/broker/internal/core/env"
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/metadata"
-	"rmq/broker/internal/core/node"
 	"rmq/internal/base/run"
 	"rmq/internal/server/health"
 	"rmq/internal/server/reach"
@@ -25,7 +26,6 @@ import (
 	"rmq/internal/wire/remoting"
 	"rmq/internal/wire/retire"
 	"rmq/remoting/protocol"
-	"rmq/replication"
 )
 
 // Times of the registrar.
@@ -64,7 +64,7 @@ type Registrar struct {
 	// Foreign reports whether this node has the messages of another raft group, and must not be in routes. It may be nil.
 	Foreign func() bool
 	// status returns the present state of the log. It may be nil.
-	status func() replication.Status
+	status func() lead.Role
 	meta   *metadata.Service // may be nil
 
 	rival  atomic.Pointer[rival] // nil while the name is this node's
@@ -678,19 +678,19 @@ func (r *Registrar) Changed(ctx context.Context, topics []*protocol.TopicConfig)
 	}
 	r.mu.Unlock()
 
-	ctx, cancel := context.WithTimeout(ctx, node.RegisterWait)
+	ctx, cancel := context.WithTimeout(ctx, env.RegisterWait)
 	defer cancel()
 	for {
 		// Take told under the same lock as the state, so that any later change closes this very channel.
 		r.mu.Lock()
 		told := r.told
 		// Clients may send before the first registration has begun.
-		starting := time.Since(r.started) < node.RegisterWait
+		starting := time.Since(r.started) < env.RegisterWait
 		known := r.listed || !starting
 		for _, t := range r.targets {
 			// Wait for a registration under way, which may lack the topic, but not for a name server that is silent.
 			connecting := starting && t.failure == nil
-			silent := !t.registered && !connecting && time.Since(t.asked) > node.RegisterWait
+			silent := !t.registered && !connecting && time.Since(t.asked) > env.RegisterWait
 			if !silent && t.told < change {
 				known = false
 			}

@@ -5,34 +5,35 @@ import (
 	"strconv"
 	"strings"
 
+	"rmq/broker/internal/core/env"
 	"rmq/broker/internal/core/feature"
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/metadata"
-	"rmq/broker/internal/core/node"
-	"rmq/replication"
 )
 
 // Service keeps the broker registered at its name servers. The broker starts and stops it by itself, because
 // clients come and go with the registration.
 type Service struct {
 	feature.Base
-	*node.Node
+	*env.Env
+	lead      *lead.Lead
 	meta      *metadata.Service
 	Registrar *Registrar
 }
 
 // New makes the feature.
-func New(n *node.Node, meta *metadata.Service) *Service {
-	svc := &Service{Node: n, meta: meta}
+func New(e *env.Env, l *lead.Lead, meta *metadata.Service) *Service {
+	svc := &Service{Env: e, lead: l, meta: meta}
 	svc.Registrar = &Registrar{
-		Conf:     n.Conf,
+		Conf:     e.Conf,
 		Identity: svc.Identity,
-		Foreign:  func() bool { return svc.Role().Foreign },
-		Yielded:  n.Yielded,
-		status:   func() replication.Status { return svc.Store.Status() },
+		Foreign:  func() bool { return svc.lead.Role().Foreign },
+		Yielded:  l.Yielded,
+		status:   l.LogRole,
 		meta:     meta,
-		dialer:   n.Dialer(),
+		dialer:   e.Dialer(),
 		orders:   meta.ApplyOrder,
-		Log:      n.Log,
+		Log:      e.Log,
 	}
 	// A follower registers its topics too.
 	meta.OnAdopted = svc.Registrar.Reregister
@@ -43,7 +44,7 @@ func New(n *node.Node, meta *metadata.Service) *Service {
 func (svc *Service) Load() error {
 	svc.Registrar.tls = svc.TLS.Client
 	svc.Registrar.Topics = svc.meta.Topics
-	svc.Registrar.loadRival(svc.Env.FS)
+	svc.Registrar.loadRival(svc.FS)
 	svc.meta.Topics.OnChange(svc.Registrar.Changed)
 	return nil
 }
@@ -66,19 +67,19 @@ func (svc *Service) Withdraw(ctx context.Context) {
 // Identity returns the broker id under which this node is registered, 0 for a leader, and the epoch of that role. A
 // node that was just elected becomes 0 once it has taken over the tables of its predecessor.
 func (svc *Service) Identity() (id, epoch int64) {
-	st := svc.Role()
+	st := svc.lead.Role()
 	c := svc.Conf()
 	switch {
-	case st.Role == replication.Leader && svc.Leads():
+	case st.IsLeader() && svc.lead.Leads():
 		return 0, st.Epoch
-	case st.Mode.Properties().HasMembers():
+	case st.Mode.HasMembers():
 		// The review of the configuration has checked that it is a number.
 		number := strings.TrimPrefix(c.DLegerSelfID, "n")
 		n, _ := strconv.ParseInt(number, 10, 32)
 		return n + 1, st.Epoch
-	case c.AnyID(), st.Mode.Properties().FailsOver():
+	case c.AnyID(), st.Mode.FailsOver():
 		return max(c.BrokerID, 1), st.Epoch
-	case st.Role == replication.Follower && c.BrokerID == 0:
+	case st.IsFollower() && c.BrokerID == 0:
 		// This node was the master until another one was promoted, whose id is free now.
 		promoted := strings.TrimPrefix(st.Leader, c.BrokerName+":")
 		n, err := strconv.ParseInt(promoted, 10, 64)

@@ -195,10 +195,10 @@ func (r *Registrar) firstRival(ctx context.Context, listed map[int64]string, sus
 
 // leaderYields reports whether the leader of a replica has given up the name. The replica alone would keep it from both logs.
 func (r *Registrar) leaderYields(ctx context.Context, replica *claim) bool {
-	if replica.master || replica.status.Client == "" {
+	if replica.master || replica.status.LeaderAddr == "" {
 		return false
 	}
-	leader, err := r.claimOf(ctx, replica.status.Client, false)
+	leader, err := r.claimOf(ctx, replica.status.LeaderAddr, false)
 	return err == nil && leader.master && leader.yields && !replica.otherLog(leader)
 }
 

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"rmq/broker/internal/core/lead"
 	"rmq/internal/base/vfs"
-	"rmq/replication"
 )
 
 // rivalFile keeps a rival with another log over a restart. Without it, two brokers that restart together would race for the name.
@@ -45,7 +45,7 @@ func (r *Registrar) loadRival(disk vfs.FS) {
 		r.Log.Warn("the broker that had this one's name is forgotten", "path", r.rivalPath(), "err", err)
 	}
 	if s := f.saved; err == nil && s.Name == r.Conf().BrokerName {
-		other := claim{addr: s.Addr, name: s.Name, master: true, status: replication.Status{Origin: s.Origin}}
+		other := claim{addr: s.Addr, name: s.Name, master: true, status: lead.Role{Origin: s.Origin}}
 		r.rival.Store(&rival{claim: other, otherLog: true, nodes: s.Nodes, seen: time.Now()})
 	}
 }

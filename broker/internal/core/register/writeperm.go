@@ -3,6 +3,7 @@ package register
 import (
 	"context"
 
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/metadata"
 	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/rpc"
@@ -10,7 +11,6 @@ import (
 	"rmq/internal/wire/remoting"
 	"rmq/internal/wire/retire"
 	"rmq/remoting/protocol"
-	"rmq/replication"
 )
 
 // Routes implements [feature.Feature]. Tools send these requests to name servers. rmq's pass them on over the connection
@@ -48,8 +48,8 @@ func (svc *Service) setWritePerm(x *rpc.Exchange, h *retire.Header) error {
 }
 
 // RoleChanged implements [feature.Feature]. A wipeWritePerm must not come back with the lead.
-func (svc *Service) RoleChanged(st replication.Status) {
-	if st.Role == replication.Follower && st.Leader != "" {
+func (svc *Service) RoleChanged(st lead.Role) {
+	if st.IsFollower() && st.Leader != "" {
 		svc.meta.Wiped.Store(false)
 	}
 }

@@ -23,15 +23,15 @@ func (mux *Mux) Current(f Processor) Processor {
 // AwaitDispatch waits until the visible log is dispatched. A dispatcher that is stuck, as on a full disk, costs one wait and
 // no more: an operator needs these requests most then.
 func (mux *Mux) AwaitDispatch() {
-	from := mux.Store.Dispatched()
-	visible := mux.Store.Max()
+	from := mux.store.Dispatched()
+	visible := mux.store.Max()
 	if stuck := mux.stuckAt.Load(); from >= visible || stuck != nil && *stuck == from {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), dispatchWait)
 	defer cancel()
-	if mux.Store.WaitDispatchedPos(ctx, visible) != nil {
-		reached := mux.Store.Dispatched()
+	if mux.store.WaitDispatchedPos(ctx, visible) != nil {
+		reached := mux.store.Dispatched()
 		mux.stuckAt.Store(&reached)
 	}
 }

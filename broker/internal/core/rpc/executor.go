@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"rmq/broker/internal/core/conf"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/env"
 	"rmq/internal/base/run"
 )
 
@@ -364,7 +364,7 @@ func (mux *Mux) SizeExecutors(c *conf.Config) {
 		}
 	}
 	sendWait := live(func(c *conf.Config) time.Duration {
-		return max(c.SendQueueWait, node.RegisterWait+c.SendQueueWait)
+		return max(c.SendQueueWait, env.RegisterWait+c.SendQueueWait)
 	})
 	pullWait := live(func(c *conf.Config) time.Duration {
 		return c.PullQueueWait

@@ -5,8 +5,6 @@ import (
 	"context"
 	"time"
 
-	"rmq/broker/internal/core/node"
-	"rmq/internal/base/run"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -33,7 +31,7 @@ func (cs *Conn) UserOf(req *protocol.Command) string {
 // AskLeader passes a request to the leader of the group and returns the answer. It may block. It returns nil if this
 // node must answer itself: it leads, does not forward, or has no leader.
 func (mux *Mux) AskLeader(f Forward) *protocol.Command {
-	if !mux.Forwards() {
+	if !mux.lead.Forwards() {
 		return nil
 	}
 	resp, _ := mux.relay(f)
@@ -43,9 +41,9 @@ func (mux *Mux) AskLeader(f Forward) *protocol.Command {
 // relay passes a request to the leader, and reports whether it is settled. A one-way request has no response, and neither
 // has one that was cancelled.
 func (mux *Mux) relay(f Forward) (_ *protocol.Command, ok bool) {
-	leader := node.OtherLeader(mux.Role())
+	leader := mux.lead.Role().OtherLeader()
 	// A request makes one hop, and another if the lead has moved while it was on its way.
-	if leader == "" || mux.Leads() || f.Req.GetString(ExtRelayed) != "" && !mux.Yielded() {
+	if leader == "" || mux.lead.Leads() || f.Req.GetString(ExtRelayed) != "" && !mux.lead.Yielded() {
 		return nil, false
 	}
 	ctx, cancel := context.WithTimeout(mux.Tasks.Context(), cmp.Or(f.Timeout, LeaderWait))
@@ -104,28 +102,28 @@ func isClosed(c *remoting.Conn) bool {
 	}
 }
 
-// LeaderPoll is the time between two checks by a request that waits for a leader.
-const LeaderPoll = 5 * time.Millisecond
-
 // AwaitLeader serves a request that Apache's clients do not repeat. It calls here on the leader, and passes the request on
 // elsewhere. While the lead moves it waits. Without a leader here has to reject it.
 // The request must be safe to serve twice.
 func (mux *Mux) AwaitLeader(f Forward, here func() *protocol.Command) *protocol.Command {
-	for began := time.Now(); ; {
-		if mux.Settled() {
-			if resp := here(); !mux.lostLead(resp) {
-				return resp
-			}
-		} else if resp, ok := mux.relay(f); ok {
-			return resp
+	var resp *protocol.Command
+	served := false
+	began := time.Now()
+	mux.lead.Await(mux.Tasks.Context(), func() bool {
+		if mux.lead.Settled() {
+			resp = here()
+			served = !mux.lostLead(resp)
+		} else {
+			resp, served = mux.relay(f)
 		}
 		// A former leader may pass a request on before this node has taken up its role.
-		moves := mux.Leads() || mux.Forwards() || f.Req.GetString(ExtRelayed) != ""
-		patient := moves && !mux.CutOff() && time.Since(began) < LeaderWait
-		if !patient || !run.Sleep(mux.Tasks.Context(), LeaderPoll, nil) {
-			return here()
-		}
+		moves := mux.lead.Leads() || mux.lead.Forwards() || f.Req.GetString(ExtRelayed) != ""
+		return served || !moves || mux.lead.CutOff() || time.Since(began) >= LeaderWait
+	})
+	if !served {
+		return here()
 	}
+	return resp
 }
 
 // lostLead reports whether a response is due to a hand-over that began while the request was served.
@@ -134,5 +132,5 @@ func (mux *Mux) lostLead(resp *protocol.Command) bool {
 		return false
 	}
 	code := protocol.ResponseCode(resp.Code)
-	return code == protocol.ResponseSlaveNotAvailable || code == protocol.ResponseServiceNotAvailable && !mux.Settled()
+	return code == protocol.ResponseSlaveNotAvailable || code == protocol.ResponseServiceNotAvailable && !mux.lead.Settled()
 }

@@ -8,7 +8,6 @@ import (
 	"rmq/broker/internal/core/reject"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
-	"rmq/replication"
 )
 
 // LeaderWait is the time without a leader after which a request is refused. Stock clients give up at 3 s.
@@ -17,16 +16,16 @@ const LeaderWait = 2 * time.Second
 // Leading wraps a processor that only a leader may run, because it changes tables that other nodes follow.
 func (mux *Mux) Leading(f Processor) Processor {
 	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
-		if !mux.Leads() {
-			no := mux.NotLeading()
+		if !mux.lead.Leads() {
+			no := mux.lead.NotLeading()
 			no.Remark = "Can't modify topic or subscription group from slave broker, " +
 				"please execute it from master broker. " + no.Remark
 			return no.Answer(req)
 		}
 		resp := f(c, req)
 		// A node that has stopped leading meanwhile saves nothing, and reports no error.
-		if resp != nil && resp.Err() == nil && !mux.Leads() {
-			no := mux.NotLeading()
+		if resp != nil && resp.Err() == nil && !mux.lead.Leads() {
+			no := mux.lead.NotLeading()
 			no.Remark = reject.UnknownOutcome + no.Remark
 			return no.Answer(req)
 		}
@@ -47,14 +46,14 @@ const leaderChangeWait = 3 * time.Second
 func (mux *Mux) Relayed(f Processor) Processor {
 	here := mux.Leading(f)
 	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
-		st := mux.Role()
-		hasLeader := st.Role == replication.Follower && st.Client != ""
+		st := mux.lead.Role()
+		hasLeader := st.IsFollower() && st.LeaderAddr != ""
 		alreadyRelayed := req.GetString(ExtRelayed) != ""
 		if req.GetString(extAnonymous) != "" && mux.Conf().Authentication {
 			return protocol.NewResponse(req, protocol.ResponseNoPermission,
 				"access denied: the leader requires users, and this replica does not yet: send the request to the leader")
 		}
-		if mux.Leads() || !hasLeader || alreadyRelayed {
+		if mux.lead.Leads() || !hasLeader || alreadyRelayed {
 			return here(c, req)
 		}
 
@@ -65,14 +64,14 @@ func (mux *Mux) Relayed(f Processor) Processor {
 		if c := mux.Conf(); !c.Authentication && !c.FromNode(req) {
 			again.Add(extAnonymous, "true")
 		}
-		resp, err := mux.Peers.Call(ctx, st.Client, again)
+		resp, err := mux.Peers.Call(ctx, st.LeaderAddr, again)
 		if err != nil { // the leader is gone, or about to be replaced
 			return here(c, req)
 		}
 		if resp.Code == int32(protocol.ResponseNoPermission) && mux.Conf().NodeCredentials == "" {
 			return protocol.NewResponse(req, protocol.ResponseNoPermission, fmt.Sprintf(
 				"the master takes no changes from a slave without innerClientAuthenticationCredentials: "+
-					"make the change there (-b %s), its slaves copy it", st.Client))
+					"make the change there (-b %s), its slaves copy it", st.LeaderAddr))
 		}
 		return protocol.NewResponse(req, protocol.ResponseCode(resp.Code), string(resp.Remark))
 	}
@@ -81,7 +80,7 @@ func (mux *Mux) Relayed(f Processor) Processor {
 // Awaiting returns a processor that runs f through [Mux.AwaitLeader].
 func (mux *Mux) Awaiting(f Processor) Processor {
 	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
-		if !mux.Leads() && !mux.Forwards() && req.GetString(ExtRelayed) == "" {
+		if !mux.lead.Leads() && !mux.lead.Forwards() && req.GetString(ExtRelayed) == "" {
 			return f(c, req)
 		}
 		return mux.AwaitLeader(Forward{From: c, Req: req}, func() *protocol.Command { return f(c, req) })
@@ -102,7 +101,7 @@ func (mux *Mux) ByLeader(f Processor) Processor {
 // is in the route under a name of its own answers by calling nothing; otherwise every result would appear three times.
 func (mux *Mux) Once(f Processor, nothing func(x *Exchange) error) Processor {
 	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
-		if mux.InRoutes.Load() && mux.LeaderAnswers() {
+		if mux.lead.InRoutes.Load() && mux.lead.Follows() {
 			empty := Handle(func(x *Exchange, _ *NoHeader) error {
 				return nothing(x)
 			})

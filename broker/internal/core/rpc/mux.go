@@ -7,7 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/env"
+	"rmq/broker/internal/core/lead"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/reject"
 	"rmq/internal/wire/acl"
 	"rmq/internal/wire/remoting"
@@ -16,7 +18,9 @@ import (
 
 // Mux takes each request to the function that serves it, on the reader of its connection or on an executor.
 type Mux struct {
-	*node.Node
+	*env.Env
+	lead      *lead.Lead
+	store     *msgstore.Store
 	Routes    routes
 	Executors [families]*executor
 	Server    *remoting.Server // nil until the ports are open
@@ -30,8 +34,8 @@ type Mux struct {
 }
 
 // New returns a mux with the requests that belong to no feature.
-func New(n *node.Node) *Mux {
-	mux := &Mux{Node: n, born: time.Now()}
+func New(e *env.Env, l *lead.Lead, store *msgstore.Store) *Mux {
+	mux := &Mux{Env: e, lead: l, store: store, born: time.Now()}
 	mux.tick(mux.born)
 	mux.Register(protocol.RequestForwardFor, familyReader, acl.Anyone, mux.forwardFor)
 	mux.Register(protocol.RequestGetPermit, familyReader, acl.User, permit)
@@ -207,8 +211,8 @@ type requestJob struct {
 	began time.Time
 	audit func(resp *protocol.Command)
 
-	reads *node.Node // set if the response may have messages from the disk
-	cost  int64      // in Conn.queued
+	reads *msgstore.Store // set if the response may have messages from the disk
+	cost  int64           // in Conn.queued
 }
 
 // grantedQueued bytes of a connection's requests may wait, whatever others have taken.
@@ -305,8 +309,8 @@ func (mux *Mux) Dispatch(cs *Conn, r *Route, req *protocol.Command) {
 		// r.now has answered. It would bypass the After interceptors, so it is not tried if there are any.
 	default:
 		e := mux.Executors[r.Family]
-		if r.byPos && mux.Tier != nil {
-			if pos, err := strconv.ParseInt(req.GetString("offset"), 10, 64); err == nil && mux.ColdAt(pos) {
+		if r.byPos && mux.store.Tier != nil {
+			if pos, err := strconv.ParseInt(req.GetString("offset"), 10, 64); err == nil && mux.store.ColdAt(pos) {
 				e = mux.Executors[FamilyCold]
 			}
 		}
@@ -329,7 +333,7 @@ func (mux *Mux) Dispatch(cs *Conn, r *Route, req *protocol.Command) {
 			cost:  cost,
 		}
 		if e == mux.Executors[FamilyQuery] {
-			j.reads = mux.Node
+			j.reads = mux.store
 		}
 		e.Offer(j)
 	}

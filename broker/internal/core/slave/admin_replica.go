@@ -27,7 +27,7 @@ func (svc *Service) notInMode(what string) error {
 
 // raftGroup returns the store as a group that elects its leader, or the refusal to answer with if it is not one.
 func (svc *Service) raftGroup() (replication.Group, error) {
-	if g := svc.Can.Group; g != nil {
+	if g := svc.lead.Can.Group; g != nil {
 		return g, nil
 	}
 	if svc.Conf().HasMembers() {
@@ -42,7 +42,7 @@ func (svc *Service) raftGroup() (replication.Group, error) {
 func (svc *Service) transferLeader(_ *rpc.Exchange, h *protocol.TransferLeaderHeader) error {
 	ctx, cancel := context.WithTimeout(context.Background(), changeWait)
 	defer cancel()
-	if svc.Mode().HasSlaves() && svc.Can.Switcher != nil {
+	if svc.lead.Mode().HasSlaves() && svc.lead.Can.Switcher != nil {
 		return svc.switchOver(ctx, h.Peer)
 	}
 	g, err := svc.raftGroup()
@@ -59,7 +59,7 @@ func (svc *Service) transferLeader(_ *rpc.Exchange, h *protocol.TransferLeaderHe
 func (svc *Service) drains(ctx context.Context, id string) bool {
 	ctx, cancel := context.WithTimeout(ctx, rpc.LeaderWait)
 	defer cancel()
-	for _, p := range svc.Store.Status().Peers {
+	for _, p := range svc.lead.Peers() {
 		name, _, _ := strings.Cut(p.ID, "#") // the rest is its incarnation
 		if (p.ID == id || name == id) && p.Client != "" {
 			resp, err := svc.Peers.Call(ctx, p.Client, protocol.NewRequest(protocol.RequestGetHealth))

@@ -20,22 +20,22 @@ const maxPromoteWait = time.Minute
 
 // promote answers PROMOTE_REPLICA.
 func (svc *Service) promote(x *rpc.Exchange, h *protocol.PromoteHeader) error {
-	if svc.Can.Promoter == nil && !svc.Mode().FailsOver() {
+	if svc.lead.Can.Promoter == nil && !svc.lead.Mode().FailsOver() {
 		return svc.notInMode("promotion")
 	}
-	if svc.Can.Promoter == nil {
+	if svc.lead.Can.Promoter == nil {
 		return reject.Errorf(protocol.ResponseSystemError, "%s elects its leader: use transferLeader", svc.Conf().NodeName())
 	}
 	if why := svc.Unfit(); why != nil {
 		return reject.New(protocol.ResponseSystemError, "not promoted: "+why.Error())
 	}
-	if why := svc.Unreached.Load(); why != nil {
+	if why := svc.store.Unreached.Load(); why != nil {
 		return reject.New(protocol.ResponseSystemError, (*why).Error())
 	}
 
 	order := ha.Order{AcceptLoss: h.AcceptLoss || h.AcceptIncomplete, AcceptIncomplete: h.AcceptIncomplete}
-	if svc.Can.Orders != nil {
-		order.Replaces = svc.Can.Orders.NewestEpoch()
+	if svc.lead.Can.Orders != nil {
+		order.Replaces = svc.lead.Can.Orders.NewestEpoch()
 	}
 	wait := changeWait
 	switch now := svc.Clock().UnixMilli(); {
@@ -64,7 +64,7 @@ func (svc *Service) promote(x *rpc.Exchange, h *protocol.PromoteHeader) error {
 	saving := errors.Is(err, ha.ErrSaving)
 	if master, ok := errors.AsType[witness.RunningMaster](err); ok && h.Deadline != 0 {
 		// The tool asks for the switch-over, since its rights count there.
-		return x.Ext(&protocol.PromoteResponse{Master: string(master), Peer: svc.Store.Status().ID})
+		return x.Ext(&protocol.PromoteResponse{Master: string(master), Peer: svc.lead.LogRole().ID})
 	}
 	if err != nil && !saving {
 		return err
@@ -81,10 +81,10 @@ func (svc *Service) promote(x *rpc.Exchange, h *protocol.PromoteHeader) error {
 }
 
 func (svc *Service) obey(ctx context.Context, o ha.Order) (replication.PromoteReport, error) {
-	if svc.Can.Orders == nil { // a registered mode
-		return svc.Can.Promoter.Promote(ctx, o.AcceptLoss)
+	if svc.lead.Can.Orders == nil { // a registered mode
+		return svc.lead.Can.Promoter.Promote(ctx, o.AcceptLoss)
 	}
-	return svc.Can.Orders.Obey(ctx, o)
+	return svc.lead.Can.Orders.Obey(ctx, o)
 }
 
 // bucketWait bounds the comparison with the bucket, whose outage must not prevent a failover. The new master repeats it.
@@ -92,16 +92,14 @@ const bucketWait = time.Second
 
 // compareBucket returns a remark for the operator, unless this node is known to have all messages of its bucket.
 func (svc *Service) compareBucket(ctx context.Context) (remark string, hasMore bool) {
-	if svc.Tier == nil || svc.Leads() {
+	if svc.store.Tier == nil || svc.lead.Leads() {
 		return "", false
 	}
 	ctx, cancel := context.WithTimeout(ctx, bucketWait)
 	defer cancel()
-	switch lack, err := svc.Tier.Compare(ctx); {
-	case err != nil:
+	lack, err := svc.store.Tier.Lack(ctx)
+	if err != nil {
 		return "the bucket cannot be read, and may have messages that this node lacks: " + err.Error(), false
-	case lack.Messages > 0:
-		return lack.String(), true
 	}
-	return "", false
+	return lack, lack != ""
 }

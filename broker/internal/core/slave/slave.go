@@ -6,22 +6,25 @@ import (
 	"time"
 
 	"rmq/broker/internal/core/clients"
+	"rmq/broker/internal/core/env"
 	"rmq/broker/internal/core/feature"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/lead"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/register"
 	"rmq/broker/internal/core/rpc"
 	"rmq/broker/internal/core/tables"
 	"rmq/internal/base/run"
 	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
-	"rmq/replication"
 )
 
 // Service is the part of replication above the log: a slave finds its master and copies the metadata of an older
 // one, and operators promote slaves and change the members of a raft group.
 type Service struct {
 	feature.Base
-	*node.Node
+	*env.Env
+	lead     *lead.Lead
+	store    *msgstore.Store
 	tables   *tables.Log
 	register *register.Service
 	clients  *clients.Service
@@ -34,12 +37,14 @@ type Service struct {
 
 // New makes the feature.
 func New(
-	n *node.Node,
+	e *env.Env,
+	l *lead.Lead,
+	store *msgstore.Store,
 	log *tables.Log,
 	registry *register.Service,
 	members *clients.Service,
 ) *Service {
-	return &Service{Node: n, tables: log, register: registry, clients: members}
+	return &Service{Env: e, lead: l, store: store, tables: log, register: registry, clients: members}
 }
 
 // Routes implements [feature.Feature].
@@ -53,7 +58,7 @@ func (svc *Service) Routes(m *rpc.Mux) {
 
 // Load implements [feature.Feature].
 func (svc *Service) Load() error {
-	if svc.Can.Promoter != nil {
+	if svc.lead.Can.Promoter != nil {
 		svc.register.Registrar.Answered = svc.hearMaster
 	}
 	return nil
@@ -61,7 +66,7 @@ func (svc *Service) Load() error {
 
 // Serve implements [feature.Feature].
 func (svc *Service) Serve(g *run.Group) {
-	if svc.Can.Promoter != nil {
+	if svc.lead.Can.Promoter != nil {
 		g.Go("look for the master", svc.lookForMaster)
 		g.Go("follow tables", svc.followTables)
 	}
@@ -73,13 +78,13 @@ const followPeriod = 500 * time.Millisecond
 // lookForMaster registers at the name servers again and again while this node is a slave that lacks its master's client
 // address, or has had neither a handshake nor tables from a master.
 func (svc *Service) lookForMaster(ctx context.Context) error {
-	node.Every(ctx, followPeriod, func() {
-		st := svc.Role()
-		unknown := st.Client == ""
+	env.Every(ctx, followPeriod, func() {
+		st := svc.lead.Role()
+		unknown := st.LeaderAddr == ""
 		if !unknown && st.Leader == "" {
 			unknown = !svc.tablesCome.Load()
 		}
-		if st.Role == replication.Follower && unknown {
+		if st.IsFollower() && unknown {
 			svc.register.Registrar.Reregister()
 		}
 	})
@@ -93,8 +98,8 @@ func (svc *Service) lookForMaster(ctx context.Context) error {
 // a master may come back at another address. Slaves register every registerPeriod, and more often while they cannot get
 // the tables.
 func (svc *Service) hearMaster(resp *protocol.Command) {
-	p := svc.Can.Promoter
-	if svc.Leads() {
+	p := svc.lead.Can.Promoter
+	if svc.lead.Leads() {
 		return
 	}
 	var h protocol.RegisterBrokerResponse

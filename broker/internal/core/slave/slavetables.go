@@ -7,17 +7,15 @@ import (
 	"slices"
 	"strconv"
 
-	"rmq/broker/internal/addon/delay"
-	"rmq/broker/internal/addon/receive"
 	"rmq/broker/internal/core/clients"
 	"rmq/broker/internal/core/conf"
 	"rmq/broker/internal/core/metadata"
+	"rmq/broker/internal/core/names"
 	"rmq/broker/internal/core/tables"
 	"rmq/internal/base/config"
 	"rmq/internal/base/run"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
-	"rmq/replication"
 )
 
 // Waits of a slave.
@@ -44,13 +42,13 @@ var SlaveTables = []slaveTable{
 		size: "totalGroupNum",
 	},
 	{name: clients.OffsetsName, Code: protocol.RequestGetAllConsumerOffset},
-	{name: delay.DelayOffsetName, Code: protocol.RequestGetAllDelayOffset},
+	{name: names.DelayOffsetName, Code: protocol.RequestGetAllDelayOffset},
 	{
-		name: delay.TimerName,
+		name: names.TimerName,
 		Code: protocol.RequestGetTimerCheckPoint,
-		form: delay.FormState,
+		form: names.FormState,
 	},
-	{name: receive.ModesName, Code: protocol.RequestGetAllMessageRequestMode},
+	{name: names.ModesName, Code: protocol.RequestGetAllMessageRequestMode},
 }
 
 // slaveTable describes the request for one table.
@@ -73,7 +71,7 @@ const entriesAtOnce = 20_000
 func (t *slaveTable) ask(ctx context.Context, conn *remoting.Conn) ([]byte, error) {
 	req := protocol.NewRequest(t.Code)
 	if t.form != "" {
-		req.Add(delay.ExtForm, t.form)
+		req.Add(names.ExtForm, t.form)
 	}
 	resp, err := conn.Call(ctx, req)
 	if err != nil {
@@ -118,15 +116,15 @@ func (svc *Service) followTables(ctx context.Context) error {
 	lack := 0                   // periods in which the address of the master was not known
 	silent := 0                 // periods in which it has not answered
 	for range run.Ticks(ctx, tables.TablePeriod) {
-		st := svc.Role()
-		if st.Role != replication.Follower || st.Client == "" {
+		st := svc.lead.Role()
+		if !st.IsFollower() || st.LeaderAddr == "" {
 			clear(seen)
 			svc.tablesCome.Store(false)
-			if st.Role == replication.Follower {
+			if st.IsFollower() {
 				svc.GuessMaster(ctx)
 			}
 			lack++
-			if st.Role == replication.Follower && lack == tableLack && !svc.Mode().FailsOver() {
+			if st.IsFollower() && lack == tableLack && !svc.lead.Mode().FailsOver() {
 				svc.Log.Warn("this slave has no topics, consumer groups and offsets: "+
 					"the address at which its master serves clients is unknown; "+
 					"set namesrvAddr to the name servers that the master registers with",
@@ -136,16 +134,16 @@ func (svc *Service) followTables(ctx context.Context) error {
 		}
 		lack = 0
 
-		if !svc.FollowsApache() { // the tables come through the log
+		if !svc.lead.FollowsApache() { // the tables come through the log
 			clear(seen)
 			svc.tablesCome.Store(true)
 			continue
 		}
 
-		err := svc.takeTables(ctx, st.Client, seen)
+		err := svc.takeTables(ctx, st.LeaderAddr, seen)
 		if err != nil && !failing && ctx.Err() == nil {
 			svc.Log.Warn("cannot fetch topics, consumer groups and offsets from the master, trying again",
-				"master", st.Client, "err", err)
+				"master", st.LeaderAddr, "err", err)
 		}
 		svc.tablesCome.Store(err == nil)
 		failing = err != nil
@@ -192,11 +190,11 @@ func (svc *Service) GuessMaster(ctx context.Context) {
 	}
 
 	// A name server may have supplied the address meanwhile.
-	if svc.Role().Client == "" {
+	if svc.lead.Role().LeaderAddr == "" {
 		svc.Log.Info("the master serves clients beside its replication port",
 			"haMasterAddress", c.HAMasterAddress, "master", addr)
 		svc.HAMaster.Store(&c.HAMasterAddress)
-		svc.Can.Promoter.Follow("", addr)
+		svc.lead.Can.Promoter.Follow("", addr)
 	}
 }
 

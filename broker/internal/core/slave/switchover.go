@@ -24,18 +24,18 @@ const (
 
 // switchOver makes a slave the master. name is its id or its address for clients; "" is the best one.
 func (svc *Service) switchOver(ctx context.Context, name string) error {
-	st := svc.Store.Status()
-	if st.Role != replication.Leader {
-		return svc.NotLeading()
+	st := svc.lead.LogRole()
+	if !st.IsLeader() {
+		return svc.lead.NotLeading()
 	}
-	if name == st.ID || name == st.Client {
+	if name == st.ID || name == st.LeaderAddr {
 		return nil
 	}
-	id, err := svc.successor(ctx, st.Peers, cmp.Or(name, svc.Failover().Partner))
+	id, err := svc.successor(ctx, svc.lead.Peers(), cmp.Or(name, svc.lead.Failover().Partner))
 	if err != nil {
-		return reject.Errorf(protocol.ResponseSystemError, "%s stays the master: %v", st.Client, err)
+		return reject.Errorf(protocol.ResponseSystemError, "%s stays the master: %v", st.LeaderAddr, err)
 	}
-	if err := svc.Can.Switcher.Transfer(ctx, id); err != nil {
+	if err := svc.lead.Can.Switcher.Transfer(ctx, id); err != nil {
 		return reject.New(protocol.ResponseSystemError, err.Error())
 	}
 	return nil
@@ -88,7 +88,7 @@ func (svc *Service) couldLead(ctx context.Context, addr string) error {
 			// The name servers are down, and this node is no better off.
 		case c.Kind == health.CannotTakeOver:
 			// The log has the reasons too, and hands over to a slave that is not its partner yet.
-		case c.Unready, c.Kind == health.BucketAbsent && svc.Tier != nil:
+		case c.Unready, c.Kind == health.BucketAbsent && svc.store.Tier != nil:
 			return errors.New(c.String())
 		}
 	}

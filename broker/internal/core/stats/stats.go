@@ -489,3 +489,18 @@ func (l *latencies) Quantile(q float64) float64 {
 	}
 	return longest.Seconds() * 1000
 }
+
+// HumanBytes writes a size with the units of org.apache.rocketmq.common.MixAll.humanReadableByteCount.
+func HumanBytes(n int64) string {
+	const unit = 1024
+	if n < unit {
+		return fmt.Sprintf("%d B", n)
+	}
+	f := float64(n)
+	prefix := 0
+	for f >= unit && prefix < len("KMGTPE") {
+		f /= unit
+		prefix++
+	}
+	return fmt.Sprintf("%.1f %ciB", f, "KMGTPE"[prefix-1])
+}

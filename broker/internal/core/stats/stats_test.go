@@ -82,3 +82,10 @@ func TestStatsMidnight(t *testing.T) {
 	s.Sample()
 	require.Equal(t, []int64{5, 7, 8}, []int64{s.Morning.PutBefore, s.Morning.Put, s.Put.Nums()})
 }
+
+// Sizes as Apache writes them.
+func TestHumanBytes(t *testing.T) {
+	for n, want := range map[int64]string{0: "0 B", 1023: "1023 B", 1024: "1.0 KiB", 1536: "1.5 KiB", 5 << 20: "5.0 MiB", 3 << 40: "3.0 TiB"} {
+		require.Equal(t, want, HumanBytes(n))
+	}
+}

@@ -3,7 +3,7 @@ package storage
 import (
 	"time"
 
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/internal/server/health"
 	"rmq/remoting/protocol"
 )
@@ -21,10 +21,10 @@ func (svc *Service) Conditions() (all []health.Condition) {
 	} else if n := st.Last.Unrepaired; n > 0 {
 		all = append(all, health.Corruption.New("the last scrub has left corruption unrepaired (places: %d): %s", n, st.Last.Error))
 	}
-	if svc.Damage.WaitsForDisk() {
-		all = append(all, health.DiskFailing.Explained(node.DiskFails))
+	if svc.store.Damage.WaitsForDisk() {
+		all = append(all, health.DiskFailing.Explained(msgstore.DiskFails))
 	}
-	if svc.losses.Growth(time.Now(), st.Lost+svc.Damage.Passed.Load(), lossMemory) > 0 {
+	if svc.losses.Growth(time.Now(), st.Lost+svc.store.Damage.Passed.Load(), lossMemory) > 0 {
 		all = append(all, health.MessagesSkipped.New("corrupt or undeliverable messages were given up in the last %v", lossMemory))
 	}
 	if age := svc.scrubAge(&st); age > maxScrubAge && svc.Conf().ScrubEnable {

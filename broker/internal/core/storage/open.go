@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"rmq/broker/internal/core/conf"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/engine"
 	"rmq/engine/storetool"
 	"rmq/internal/base/config"
@@ -144,7 +144,7 @@ func checkStoreKind(c *conf.Config, fsys vfs.FS) error {
 // builtIn opens the logs of the built-in modes, which take more of the broker than a [replication.Node] has.
 var builtIn = map[replication.Mode]func(
 	*Service, context.Context, *conf.Config, engine.Options, replication.Events,
-) (node.Store, error){
+) (msgstore.Backend, error){
 	replication.Async: (*Service).openPair,
 	replication.Sync:  (*Service).openPair,
 	replication.Raft:  (*Service).openGroup,
@@ -153,7 +153,7 @@ var builtIn = map[replication.Mode]func(
 }
 
 // openConfigured opens the storage in the configured mode.
-func (svc *Service) openConfigured(ctx context.Context, o engine.Options, events replication.Events) (node.Store, error) {
+func (svc *Service) openConfigured(ctx context.Context, o engine.Options, events replication.Events) (msgstore.Backend, error) {
 	c := svc.Conf()
 	if err := checkStoreKind(c, o.FS); err != nil {
 		return nil, err
@@ -203,24 +203,24 @@ func (svc *Service) openGroup(
 	c *conf.Config,
 	o engine.Options,
 	events replication.Events,
-) (node.Store, error) {
+) (msgstore.Backend, error) {
 	ro := GroupOptions(c, o)
 	ro.Events = events
 	ro.Logger = svc.Log
-	ro.BootID = svc.Env.BootID
+	ro.BootID = svc.BootID
 	ro.GatesOff = svc.opening.GatesOff
 	ro.Gated = svc.tables.IsBusy
-	ro.Fatal = svc.Fail
+	ro.Fatal = svc.store.Fail
 
-	if dial := svc.TLS.SecureDial(svc.Env.Dial); dial != nil {
+	if dial := svc.TLS.SecureDial(svc.Dial); dial != nil {
 		ro.Dial = func(ctx context.Context, _, addr string) (net.Conn, error) {
 			return dial(ctx, addr)
 		}
 	}
 	ro.Secure = svc.TLS.Port.Accept
-	ro.Admit = svc.AdmitHost
-	if svc.Env.Listen != nil {
-		l, err := svc.Env.Listen(ctx, ro.Peers[ro.SelfID])
+	ro.Admit = svc.lead.AdmitHost
+	if svc.Listen != nil {
+		l, err := svc.Listen(ctx, ro.Peers[ro.SelfID])
 		if err != nil {
 			return nil, err
 		}
@@ -271,14 +271,14 @@ func (svc *Service) openPair(
 	c *conf.Config,
 	o engine.Options,
 	events replication.Events,
-) (node.Store, error) {
+) (msgstore.Backend, error) {
 	po := pairOptions(c, o)
 	// Only a SYNC_FLUSH that the user has written asks for two disks.
 	po.StockCounts = svc.Settings.Load().Origin("flushDiskType") == config.Default
 	po.Events = events
 	po.Logger = svc.Log
-	po.Rebooted = svc.Env.Rebooted
-	po.Host = cmp.Or(svc.Env.BootID, host.BootID())
+	po.Rebooted = svc.Rebooted
+	po.Host = cmp.Or(svc.BootID, host.BootID())
 	po.Witnesses = svc.opening.Witnesses
 	po.Masters = svc.opening.Masters
 	// Only a role that the user has written makes the hosts of slaves part of the cluster.
@@ -292,14 +292,14 @@ func (svc *Service) openPair(
 	po.Users = svc.meta.UsersDigest
 	po.Ready = svc.Loaded // following may empty the log from which the tables are loaded
 	if svc.Conf().Tiered() {
-		po.CheckPromotion = func() error { return svc.Tier.CheckPromotion() } // Tier is set after the log has opened
+		po.CheckPromotion = func() error { return svc.store.Tier.CheckPromotion() } // Tier is set after the log has opened
 	}
 	po.Lookup = svc.lookupAt
-	po.Dial = svc.TLS.SecureDial(svc.Env.Dial)
+	po.Dial = svc.TLS.SecureDial(svc.Dial)
 	po.Secure = svc.TLS.AcceptSlave
-	po.Admit = svc.AdmitHost
-	if svc.Env.Listen != nil {
-		l, err := svc.Env.Listen(ctx, po.Listen)
+	po.Admit = svc.lead.AdmitHost
+	if svc.Listen != nil {
+		l, err := svc.Listen(ctx, po.Listen)
 		if err != nil {
 			return nil, err
 		}

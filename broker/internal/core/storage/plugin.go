@@ -7,7 +7,8 @@ import (
 	"net"
 
 	"rmq/broker/internal/core/conf"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/env"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/engine"
 	"rmq/internal/base/run"
 	"rmq/internal/server/reach"
@@ -20,15 +21,15 @@ func (svc *Service) openPlugin(
 	c *conf.Config,
 	o engine.Options,
 	events replication.Events,
-) (node.Store, error) {
+) (msgstore.Backend, error) {
 	n := replication.Node{
 		Mode:   c.Mode(),
 		Engine: o,
 		Events: events,
 		Logger: svc.Log,
 		Client: c.ClientAddr(),
-		Listen: svc.Env.Listen,
-		Dial:   svc.Env.Dial,
+		Listen: svc.Listen,
+		Dial:   svc.Dial,
 	}
 	// Both sides keep TCP's keep-alive, so a mode without heartbeats still notices a host that has vanished.
 	if n.Listen == nil {
@@ -37,12 +38,12 @@ func (svc *Service) openPlugin(
 			if err != nil {
 				return nil, err
 			}
-			return &memberListener{Listener: l, node: svc.Node}, nil
+			return &memberListener{Listener: l, svc: svc}, nil
 		}
 	}
 	if n.Dial == nil {
 		n.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
-			return (&net.Dialer{Timeout: node.LeaderDial}).DialContext(ctx, "tcp", addr)
+			return (&net.Dialer{Timeout: env.LeaderDial}).DialContext(ctx, "tcp", addr)
 		}
 	}
 	for i, p := range c.Peers() {
@@ -56,7 +57,7 @@ func (svc *Service) openPlugin(
 	if err != nil {
 		return nil, err
 	}
-	s, ok := log.(node.Store)
+	s, ok := log.(msgstore.Backend)
 	switch {
 	case !ok:
 		err = fmt.Errorf("replicationMode=%s: its log, a %T, cannot be read: embed the *engine.Store", c.Mode(), log)
@@ -73,7 +74,7 @@ func (svc *Service) openPlugin(
 // memberListener closes the connections of addresses that are not served. A registered mode has no secret to go by.
 type memberListener struct {
 	net.Listener
-	node *node.Node
+	svc  *Service
 	told run.Seldom
 }
 
@@ -84,13 +85,13 @@ func (l *memberListener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		why := l.node.AdmitHost(reach.HostOf(conn.RemoteAddr()))
+		why := l.svc.lead.AdmitHost(reach.HostOf(conn.RemoteAddr()))
 		if why == nil {
 			return conn, nil
 		}
 		_ = conn.Close() // nothing was read or written
 		if l.told.Due(why.Error()) {
-			l.node.Log.Warn("replication connection rejected", "why", why)
+			l.svc.Log.Warn("replication connection rejected", "why", why)
 		}
 	}
 }

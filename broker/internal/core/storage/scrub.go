@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"rmq/broker/internal/core/metrics"
@@ -22,27 +23,27 @@ func (svc *Service) scrubOwn(context.Context) (repaired int, err error) {
 	if !svc.Serving.Load() {
 		return 0, nil
 	}
-	repaired, err = svc.tables.CheckCopies()
-	n, bad := svc.receive.CheckIndexes()
-	repaired += n
-	err = errors.Join(err, bad)
-	if s := svc.Can.Checker; s != nil {
-		n, bad := s.CheckFiles()
+	checks := slices.Concat([]func() (int, error){svc.tables.CheckCopies}, svc.Checks)
+	if s := svc.lead.Can.Checker; s != nil {
+		checks = append(checks, s.CheckFiles)
+	}
+	for _, check := range checks {
+		n, bad := check()
 		repaired += n
 		err = errors.Join(err, bad)
 	}
-	svc.Damage.FilesRepaired.Add(int64(repaired))
+	svc.store.Damage.FilesRepaired.Add(int64(repaired))
 	return repaired, err
 }
 
 // scrub answers SCRUB.
 func (svc *Service) scrub(_ *rpc.Exchange, h *protocol.ScrubHeader) error {
-	return svc.Can.Healer.Scrub(h.AcceptLoss)
+	return svc.store.Scrub(h.AcceptLoss)
 }
 
 // WaitsAtCorruption describes the corruption at which readers wait, or returns "".
 func (svc *Service) WaitsAtCorruption() string {
-	c, waits := svc.Can.Healer.Unrepaired()
+	c, waits := svc.store.Unrepaired()
 	if !waits {
 		return ""
 	}
@@ -53,7 +54,7 @@ func (svc *Service) WaitsAtCorruption() string {
 
 // scrubStatus describes the scrubber and the corruption so far.
 func (svc *Service) scrubStatus() (st protocol.ScrubStatus, read int64) {
-	scrub, stats := svc.Can.Healer.ScrubStatus(), svc.Store.Stats()
+	scrub, stats := svc.store.ScrubStatus(), svc.store.Stats()
 	cycle := func(c engine.ScrubCycle) protocol.ScrubCycle {
 		if c.Began.IsZero() {
 			return protocol.ScrubCycle{}
@@ -79,14 +80,14 @@ func (svc *Service) scrubStatus() (st protocol.ScrubStatus, read int64) {
 		Current:        cycle(scrub.Current),
 		Last:           cycle(scrub.Last),
 		BytesPerSecond: scrub.BytesPerSecond,
-		Repaired:       stats.Repairs + stats.QueueRebuilds + stats.IndexRebuilds + svc.Damage.FilesRepaired.Load(),
+		Repaired:       stats.Repairs + stats.QueueRebuilds + stats.IndexRebuilds + svc.store.Damage.FilesRepaired.Load(),
 		Lost:           stats.Losses,
 		Waiting:        svc.WaitsAtCorruption(),
 	}, scrub.Bytes
 }
 
-// AboutScrubber adds the status of the scrubber to t, the table of runtimeInfo.
-func (svc *Service) AboutScrubber(t map[string]string) {
+// Describe adds the status of the scrubber to t, the table of runtimeInfo.
+func (svc *Service) Describe(t map[string]string) {
 	st, _ := svc.scrubStatus()
 	text, _ := json.Marshal(st) // it has only numbers and strings
 	t[protocol.ScrubKey] = string(text)
@@ -118,7 +119,7 @@ func (svc *Service) Collect(m metrics.Scrape) {
 	}
 
 	unrepaired := st.Last.Unrepaired
-	if st.Waiting != "" || svc.Damage.WaitsForDisk() {
+	if st.Waiting != "" || svc.store.Damage.WaitsForDisk() {
 		unrepaired = max(unrepaired, 1)
 	}
 	m.Gauge(descUnrepaired, float64(unrepaired))

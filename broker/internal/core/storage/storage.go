@@ -7,11 +7,11 @@ import (
 	"iter"
 	"sync"
 
-	"rmq/broker/internal/addon/receive"
-	"rmq/broker/internal/addon/tiering"
+	"rmq/broker/internal/core/env"
 	"rmq/broker/internal/core/feature"
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/metadata"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/rpc"
 	"rmq/broker/internal/core/tables"
 	"rmq/engine"
@@ -29,11 +29,10 @@ import (
 
 // Options say how a store is opened, and where its events go. See [broker.Options] for the first three.
 type Options struct {
-	Open     func(ctx context.Context, o engine.Options, events replication.Events) (node.Store, error)
-	Wrap     func(s node.Store) node.Store
+	Open     func(ctx context.Context, o engine.Options, events replication.Events) (msgstore.Backend, error)
+	Wrap     func(s msgstore.Backend) msgstore.Backend
 	GatesOff []string
 
-	Tier      *tiering.Service
 	Witnesses witness.Client
 	Masters   func(ctx context.Context) (addrs []string, responded bool) // see ha.Options
 	Arrive    func(a *engine.Arrival)
@@ -41,14 +40,28 @@ type Options struct {
 	Yield     func(handover func() error) error
 }
 
+// Bucket keeps the old part of the log elsewhere.
+type Bucket interface {
+	// Archive returns the archive for the store that is about to be opened, or nil.
+	Archive() (engine.Archive, error)
+	Unreachable(pos int64) error
+	// Attach is called with the engine once the store has opened.
+	Attach(inner *engine.Store)
+}
+
 // Service opens the store in the configured mode, and connects its scrubber to the files of the broker.
 type Service struct {
 	feature.Base
-	*node.Node
+	*env.Env
+	lead    *lead.Lead
+	store   *msgstore.Store
 	tables  *tables.Log
 	meta    *metadata.Service
-	receive *receive.Service
 	opening Options
+
+	// Add-ons set these before the start.
+	Bucket Bucket
+	Checks []func() (repaired int, err error) // verify files for the scrubber
 
 	scrubbing sync.Mutex // held while the scrubber checks the broker's files
 	losses    health.Counter
@@ -56,17 +69,19 @@ type Service struct {
 
 // New makes the feature.
 func New(
-	n *node.Node,
+	e *env.Env,
+	l *lead.Lead,
+	store *msgstore.Store,
 	log *tables.Log,
 	meta *metadata.Service,
-	receiver *receive.Service,
 	o Options,
 ) *Service {
 	svc := &Service{
-		Node:    n,
+		Env:     e,
+		lead:    l,
+		store:   store,
 		tables:  log,
 		meta:    meta,
-		receive: receiver,
 		opening: o,
 	}
 	if o.Open == nil {
@@ -81,30 +96,30 @@ func (svc *Service) Routes(m *rpc.Mux) {
 }
 
 // OpenStore opens the storage under the memory limit.
-func (svc *Service) OpenStore(ctx context.Context) error {
+func (svc *Service) OpenStore(ctx context.Context) (err error) {
 	o := svc.EngineOptions()
-	o.FS = svc.Env.FS
+	o.FS = svc.FS
 	o.Logger = svc.Log
 	o.Clock = svc.Clock
 	o.StoreClock = svc.StoreClock.Now
-	o.BootID = svc.Env.BootID
-	o.Rebooted = svc.Env.Rebooted
+	o.BootID = svc.BootID
+	o.Rebooted = svc.Rebooted
 	o.Scrub.Others = svc.scrubOwn
 	o.Times = svc.Times
 	o.Backlogs = svc.opening.Backlogs
 	o.Events = storeevents.Listener(svc.Times.Event)
 	o.Events.Arrive = svc.opening.Arrive
-	o.Events.Poison = svc.Fail
-	archive, err := svc.opening.Tier.Archive()
-	if err != nil {
-		return err
-	}
-	o.Archive = archive
-	o.Unreachable = svc.opening.Tier.Unreachable
-	var inner any // the engine, whatever wraps it
+	o.Events.Poison = svc.store.Fail
+	var inner *engine.Store // whatever wraps it
 	o.Events.Opened = func(s *engine.Store) { inner = s }
+	if svc.Bucket != nil {
+		o.Unreachable = svc.Bucket.Unreachable
+		if o.Archive, err = svc.Bucket.Archive(); err != nil {
+			return err
+		}
+	}
 	events := replication.Events{
-		Role:  svc.ReportRole,
+		Role:  svc.lead.Report,
 		Meta:  svc.tables.QueueDocument,
 		Yield: svc.opening.Yield,
 	}
@@ -114,7 +129,7 @@ func (svc *Service) OpenStore(ctx context.Context) error {
 	o.MaxMessageBytes = max(o.MaxMessageBytes, protocol.MaxFrameBytes, int(o.MaxPending))
 
 	// A predecessor that was just killed may still have the directory locked or a port open.
-	var store node.Store
+	var store msgstore.Backend
 	taken := func(err error) bool {
 		return errors.As(err, new(*vfs.LockedError)) || host.IsAddrInUse(err)
 	}
@@ -129,18 +144,15 @@ func (svc *Service) OpenStore(ctx context.Context) error {
 		return err // store may be a non-nil interface around a nil pointer
 	}
 
-	svc.Store = store
+	svc.store.Backend = store
 	if svc.opening.Wrap != nil {
-		svc.Store = svc.opening.Wrap(store)
+		svc.store.Backend = svc.opening.Wrap(store)
 	}
-	_, svc.TakesBatches = svc.Store.(*ha.Service)
-	svc.FirstRole(svc.Store.Status())
-	if svc.Can, err = node.AbilitiesOf(svc.Store, store, inner); err != nil {
-		return err
-	}
-	if s, ok := inner.(*engine.Store); ok {
-		svc.opening.Tier.Attach(s)
-	} else if archive != nil {
+	_, svc.store.TakesBatches = svc.store.Backend.(*ha.Service)
+	svc.lead.Attach(svc.store.Backend, store)
+	if inner != nil && svc.Bucket != nil {
+		svc.Bucket.Attach(inner)
+	} else if o.Archive != nil {
 		return errors.New("the store hides its engine from the bucket: pass the options that Open gets on to engine.Open")
 	}
 	return nil

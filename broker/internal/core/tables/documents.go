@@ -31,7 +31,7 @@ func (l *Log) QueueDocument(name string, doc []byte) {
 	}
 	d.queued[name] = doc
 	d.mu.Unlock()
-	l.node.WakeRoles()
+	l.lead.Wake()
 }
 
 // ApplyDocuments applies the queued documents.
@@ -44,7 +44,7 @@ func (l *Log) ApplyDocuments() {
 
 	for _, name := range order {
 		if err := l.TakeDocument(name, queued[name]); err != nil {
-			l.node.Log.Error("a metadata table that the leader sent cannot be read; its next one replaces it",
+			l.env.Log.Error("a metadata table that the leader sent cannot be read; its next one replaces it",
 				"name", name, "err", err)
 		}
 	}
@@ -92,7 +92,7 @@ func (l *Log) sendDocument(ctx context.Context, t *keptTable, encode func() []by
 	from := Origin{Table: t.name}
 	from.Mark, _ = t.Mark()
 	doc := from.mark(encode())
-	err := l.node.Store.SaveMeta(ctx, t.name, doc)
+	err := l.store.SaveMeta(ctx, t.name, doc)
 	if err == nil || reject.Stored(err) {
 		l.docs.saved(t.name, true)
 	}

@@ -39,13 +39,13 @@ func errorAt(p *error) error {
 // Offsets returns the queue offset up to which this node has followed a table, and that at which its records end.
 func (l *Log) Offsets(name string) (applied, end int64) {
 	t := l.Table(name)
-	_, end, _ = l.node.Store.QueueRange(tablelog.Topic, t.Queue())
+	_, end, _ = l.store.QueueRange(tablelog.Topic, t.Queue())
 	return t.applied.Load(), end
 }
 
 // NeedsFormerSecret reports whether this leader has still to seal a table with its own secret.
 func (l *Log) NeedsFormerSecret(name string) bool {
-	return l.node.Writes() && l.Table(name).reseal.Load()
+	return l.lead.Writes() && l.Table(name).reseal.Load()
 }
 
 // AES-GCM adds tagBytes to a text.
@@ -62,7 +62,7 @@ func (t *keptTable) filedIsNewest(record []byte) bool {
 // checkSeal has a secret table written again unless the log has it sealed with the secret of this node.
 func (l *Log) checkSeal(t *keptTable) {
 	t.reseal.Store(false)
-	c := l.node.Conf()
+	c := l.env.Conf()
 	keys, _ := c.Keys() // the review of the configuration has reported any error
 	// While nodes without a secret are admitted, they must be able to read the table.
 	if !t.spec.Secret || c.NodeCredentials == "" || keys.Open || t.unread.Load() != nil || t.Elsewhere.Load() {
@@ -80,7 +80,7 @@ func (l *Log) checkSeal(t *keptTable) {
 			return
 		}
 	}
-	l.node.Log.Info("sealing a metadata table with the present node secret", "table", t.name)
+	l.env.Log.Info("sealing a metadata table with the present node secret", "table", t.name)
 	t.reseal.Store(true)
 	t.saver.Changed()
 }
@@ -94,8 +94,8 @@ func (t *keptTable) filedMatches() bool {
 // sealAgain returns texts of the log with the present secret. Those that it cannot unseal stay as they are.
 func (l *Log) sealAgain(t *keptTable, texts [][]byte) (sealed [][]byte, err error) {
 	for _, text := range texts {
-		if plain, bad := t.spec.unseal(l.node.Conf(), text); bad == nil {
-			if text, err = t.spec.Seal(l.node.Conf(), plain); err != nil {
+		if plain, bad := t.spec.unseal(l.env.Conf(), text); bad == nil {
+			if text, err = t.spec.Seal(l.env.Conf(), plain); err != nil {
 				return nil, err
 			}
 		}

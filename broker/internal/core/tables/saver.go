@@ -139,8 +139,8 @@ func (s *Saver) write(want int64) error {
 		return err
 	}
 
-	if !tables.node.Writes() {
-		if tables.node.Leads() {
+	if !tables.lead.Writes() {
+		if tables.lead.Leads() {
 			return reject.ErrTakingOver
 		}
 		return nil

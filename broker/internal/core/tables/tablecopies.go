@@ -33,7 +33,7 @@ func (l *Log) ExportUrgent() {
 			continue
 		}
 		if err := l.Export(t); err != nil {
-			l.node.Log.Error("a file of metadata cannot be written, trying again", "table", t.name, "err", err)
+			l.env.Log.Error("a file of metadata cannot be written, trying again", "table", t.name, "err", err)
 		}
 	}
 }
@@ -152,12 +152,12 @@ func (l *Log) checkFile(t *keptTable) (repaired int, err error) {
 	}
 
 	if file.Err != nil {
-		file.SetAside(l.disk.fs, l.node.Log, "the log", editTable)
+		file.SetAside(l.disk.fs, l.env.Log, "the log", editTable)
 		t.file.written = false
 		repaired++
 	}
 	if backup.corrupt() {
-		backup.SetAside(l.disk.fs, l.node.Log, "the log", editTable)
+		backup.SetAside(l.disk.fs, l.env.Log, "the log", editTable)
 		t.file.both = true
 		repaired++
 	}
@@ -174,7 +174,7 @@ func (l *Log) Verify() (err error) {
 	for _, t := range l.all {
 		bad := t.Verify()
 		if _, lost := errors.AsType[*tablelog.LostError](bad); lost {
-			l.node.Log.Warn("records of metadata are lost on all replicas: this node has their changes, "+
+			l.env.Log.Warn("records of metadata are lost on all replicas: this node has their changes, "+
 				"and the leader writes the table again",
 				"table", t.name, "err", bad)
 		} else if !errors.Is(bad, tablelog.ErrMoved) {

@@ -34,6 +34,6 @@ func (l *Log) before(t *keptTable, end int64) ([][]byte, error) {
 	if text == nil {
 		return nil, nil
 	}
-	sealed, err := t.spec.Seal(l.node.Conf(), text)
+	sealed, err := t.spec.Seal(l.env.Conf(), text)
 	return [][]byte{sealed}, err
 }

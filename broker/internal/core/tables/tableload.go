@@ -8,11 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/tablelog"
 	"rmq/engine"
 	"rmq/internal/base/vfs"
-	"rmq/replication"
 )
 
 // A start makes each table from its file and the log. The log is the truth, and the file gives way to it, except:
@@ -121,7 +120,7 @@ func (l *Log) Load(name string, parse func(b []byte) error) error {
 	got, err := l.join(t, saved)
 	for began := time.Now(); l.mayPass(err, time.Since(began)); {
 		if l.trouble.Due("load " + name) {
-			l.node.Log.Warn("the start waits until a record of metadata can be read", "table", name, "err", err)
+			l.env.Log.Warn("the start waits until a record of metadata can be read", "table", name, "err", err)
 		}
 		select {
 		case <-l.stop:
@@ -134,7 +133,7 @@ func (l *Log) Load(name string, parse func(b []byte) error) error {
 		err = l.repairSaved(t, saved, got)
 	}
 	if engine.IsDamage(err) {
-		return fmt.Errorf("load %s: %w; %s", name, err, l.node.Conf().OtherCopy())
+		return fmt.Errorf("load %s: %w; %s", name, err, l.env.Conf().OtherCopy())
 	}
 	if err != nil {
 		return fmt.Errorf("load %s: %w", name, err)
@@ -161,13 +160,13 @@ func (l *Log) Load(name string, parse func(b []byte) error) error {
 }
 
 // mayPass reports whether a read that has failed for so long may still succeed. A bad sector is skipped after
-// node.DiskPatience; a table with more than a few of them is on a disk that has failed as a whole.
+// msgstore.DiskPatience; a table with more than a few of them is on a disk that has failed as a whole.
 func (l *Log) mayPass(err error, waited time.Duration) bool {
 	const badSectors = 3
 	if errors.Is(err, engine.ErrRepairing) || errors.Is(err, tablelog.ErrMoved) {
 		return true
 	}
-	return errors.Is(err, vfs.ErrIO) && waited < badSectors*cmp.Or(l.node.Env.DiskPatience, node.DiskPatience)
+	return errors.Is(err, vfs.ErrIO) && waited < badSectors*cmp.Or(l.env.DiskPatience, msgstore.DiskPatience)
 }
 
 // tableRetry is the time between two attempts to read a table.
@@ -176,7 +175,7 @@ const tableRetry = 100 * time.Millisecond
 // join reads the part of the log that the file lacks. It may be called again after an error.
 func (l *Log) join(t *keptTable, s *savedTable) (got *loadedTable, err error) {
 	got = &loadedTable{texts: s.texts}
-	low, high, _ := l.node.Store.QueueRange(tablelog.Topic, t.Queue())
+	low, high, _ := l.store.Backend.QueueRange(tablelog.Topic, t.Queue())
 	progress := t.spec.Progress
 	cut := false // the file was written after a record that the log does not have
 
@@ -194,7 +193,7 @@ func (l *Log) join(t *keptTable, s *savedTable) (got *loadedTable, err error) {
 			got.resumed = false
 			t.Forget()
 		}
-	case from.Next <= low || from.Pos < l.node.Store.Min():
+	case from.Next <= low || from.Pos < l.store.Min():
 		// The log never had the table, as that of a slave of Apache's master, or retention has removed the record.
 	case !progress && s.newest && l.outlivesLog(t, from):
 		t.Skip()
@@ -235,40 +234,40 @@ func (l *Log) join(t *keptTable, s *savedTable) (got *loadedTable, err error) {
 // outlivesLog reports whether a file has changes that the log has lost with its end, by a power cut or a repair of the
 // store, and that no leader will send again.
 func (l *Log) outlivesLog(t *keptTable, from *Origin) bool {
-	comes := from.Pos >= l.readableEnd() && from.Pos < l.node.Store.Status().Written
+	comes := from.Pos >= l.readableEnd() && from.Pos < l.lead.Written()
 	return !l.HasLeader() && !comes && t.Ahead(from.Mark)
 }
 
 // readableEnd returns the position up to which the queues have the log. Later records are hidden, or were shown a moment
 // ago. They are applied before this node changes a table.
 func (l *Log) readableEnd() int64 {
-	return min(l.node.Store.Max(), l.node.Store.Dispatched())
+	return min(l.store.Max(), l.store.Dispatched())
 }
 
 // HasLeader reports whether the log of this node is, or may become, a copy of another node's.
 func (l *Log) HasLeader() bool {
-	st := l.node.Role()
-	return st.Mode.Properties().FailsOver() || st.Role == replication.Follower
+	st := l.lead.Role()
+	return st.Mode.FailsOver() || st.IsFollower()
 }
 
 // logHasAll reports whether this broker has kept its tables in this log before. A table without a record there has then
 // never changed, and its file has nothing that the defaults lack.
 func (l *Log) logHasAll() bool {
-	if l.readableEnd() < l.node.Store.Status().Written {
+	if l.readableEnd() < l.lead.Written() {
 		return true
 	}
-	if l.node.Can.State.Recovery().Adopted {
+	if l.store.Recovery().Adopted {
 		return false
 	}
 	return slices.ContainsFunc(l.all, func(t *keptTable) bool {
-		_, high, _ := l.node.Store.QueueRange(tablelog.Topic, t.Queue())
+		_, high, _ := l.store.QueueRange(tablelog.Topic, t.Queue())
 		return high > 0
 	})
 }
 
 // fitLog returns the texts for a file that is newer than the log.
 func (l *Log) fitLog(t *keptTable, text []byte) (texts [][]byte, err error) {
-	l.node.Log.Warn("the log has lost its newest records of a metadata table: the file has their changes, and replaces it",
+	l.env.Log.Warn("the log has lost its newest records of a metadata table: the file has their changes, and replaces it",
 		"table", t.name)
 	if t.spec.Fit != nil {
 		text, err = t.spec.Fit(text)
@@ -292,7 +291,7 @@ func (l *Log) repairSaved(t *keptTable, s *savedTable, got *loadedTable) error {
 		}
 	case got.disagrees && len(got.fromLog) > 0 && l.HasLeader():
 		// No fault of the disk: the log was truncated to match the leader's, and the node stopped before the next export.
-		l.node.Log.Info("a file of metadata describes a truncated part of the log, and is written from the log", "file", s.file.Path)
+		l.env.Log.Info("a file of metadata describes a truncated part of the log, and is written from the log", "file", s.file.Path)
 	case got.disagrees && len(got.fromLog) > 0:
 		s.file.Err = errors.New("it belongs to another history of the log")
 	}
@@ -302,18 +301,18 @@ func (l *Log) repairSaved(t *keptTable, s *savedTable, got *loadedTable) error {
 		if s.file.corrupt() && !errors.Is(s.file.Err, ErrChecksum) {
 			advice = "if an edit has left it malformed, correct the copy and put it back while the broker is stopped"
 		}
-		if s.file.SetAside(l.disk.fs, l.node.Log, source, advice) {
-			l.node.Damage.FilesRepaired.Add(1)
+		if s.file.SetAside(l.disk.fs, l.env.Log, source, advice) {
+			l.store.Damage.FilesRepaired.Add(1)
 		}
 	} else if s.file.Missing() && len(got.fromLog) > 0 && !t.spec.LogOnly {
-		l.node.Log.Info("a file of metadata is missing, and is written from the log", "file", s.file.Path)
+		l.env.Log.Info("a file of metadata is missing, and is written from the log", "file", s.file.Path)
 	}
 	if s.backup.corrupt() {
-		s.backup.SetAside(l.disk.fs, l.node.Log, source, editTable)
-		l.node.Damage.FilesRepaired.Add(1)
+		s.backup.SetAside(l.disk.fs, l.env.Log, source, editTable)
+		l.store.Damage.FilesRepaired.Add(1)
 	}
-	if _, high, _ := l.node.Store.QueueRange(tablelog.Topic, t.Queue()); high > 0 && s.texts != nil && s.from == nil {
-		l.node.Log.Warn("a file of metadata was edited, or written by another broker: "+
+	if _, high, _ := l.store.QueueRange(tablelog.Topic, t.Queue()); high > 0 && s.texts != nil && s.from == nil {
+		l.env.Log.Warn("a file of metadata was edited, or written by another broker: "+
 			"it replaces the table in the log if this node leads", "file", l.disk.path(t.name))
 	}
 
@@ -339,7 +338,7 @@ func (l *Log) applyTexts(
 ) (err error) {
 	applyAll := func(texts []tablelog.Text) (err error) {
 		for _, x := range texts {
-			text, bad := t.spec.unseal(l.node.Conf(), x.Bytes)
+			text, bad := t.spec.unseal(l.env.Conf(), x.Bytes)
 			if bad != nil && t.filedIsNewest(x.Bytes) {
 				text, bad = t.filed, nil
 			}
@@ -362,7 +361,7 @@ func (l *Log) applyTexts(
 	}
 	effect := cmp.Or(t.spec.LossEffect,
 		"the changes in them are lost, all others count: compare the table with another node or a backup")
-	l.node.Log.Error("records of metadata are lost on all replicas, and the leader writes the table again",
+	l.env.Log.Error("records of metadata are lost on all replicas, and the leader writes the table again",
 		"table", t.name, "effect", effect, "err", errors.Join(lost, applyAll(texts[intact:])))
 	return err
 }

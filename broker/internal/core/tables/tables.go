@@ -8,7 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/env"
+	"rmq/broker/internal/core/lead"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/tablelog"
 	"rmq/engine"
@@ -21,7 +23,9 @@ import (
 //
 // The leader writes. The other nodes apply the records in the order of the log.
 type Log struct {
-	node  *node.Node
+	env   *env.Env
+	lead  *lead.Lead
+	store *msgstore.Store
 	Files MetaLog
 	disk  *FileMetaLog // files, unless the program has its own MetaLog
 	Own   OwnFiles
@@ -88,11 +92,13 @@ func (t *keptTable) inLog() {
 }
 
 // New returns a log without tables. files keeps their copies.
-func New(n *node.Node, files MetaLog) *Log {
+func New(e *env.Env, leader *lead.Lead, store *msgstore.Store, files MetaLog) *Log {
 	l := &Log{
-		node:  n,
+		env:   e,
+		lead:  leader,
+		store: store,
 		Files: files,
-		Own:   OwnFiles{Fs: n.Env.FS, Log: n.Log, Texts: map[string][]byte{}},
+		Own:   OwnFiles{Fs: e.FS, Log: e.Log, Texts: map[string][]byte{}},
 		docs:  documents{queued: map[string][]byte{}, marked: map[string]bool{}, others: map[string][]byte{}},
 	}
 	l.disk, _ = files.(*FileMetaLog)
@@ -102,21 +108,21 @@ func New(n *node.Node, files MetaLog) *Log {
 // Open is called once the log is open. ctx bounds the waits of Load.
 func (l *Log) Open(ctx context.Context) {
 	l.stop = ctx.Done()
-	store := l.node.Store
+	store := l.store.Backend
 	o := store.Options()
 	for _, t := range l.all {
 		t.Table = tablelog.New(tablelog.Options{
-			Store:        l.node.Sound(),
-			Host:         l.node.StoreHost,
+			Store:        l.store,
+			Host:         l.env.StoreHost,
 			Queue:        t.spec.Queue,
 			Stored:       reject.Stored,
 			PartBytes:    TablePartBytes(o.SegmentBytes),
 			SegmentBytes: o.SegmentBytes,
-			Clock:        l.node.Clock,
+			Clock:        l.env.Clock,
 		})
 		store.Watch(tablelog.Topic, t.spec.Queue)
 	}
-	l.hold = l.node.Can.Holder.Hold(store.Min())
+	l.hold = l.store.Hold(store.Min())
 }
 
 // TablePartBytes returns the largest part of a table in one record.
@@ -147,7 +153,7 @@ func (l *Log) Save(name string, doc []byte) error {
 func (l *Log) saveText(t *keptTable, text func() []byte) error {
 	t.turn.Lock()
 	defer t.turn.Unlock()
-	if !l.node.Writes() {
+	if !l.lead.Writes() {
 		return nil
 	}
 	whole := func() []byte { return nil }
@@ -156,8 +162,8 @@ func (l *Log) saveText(t *keptTable, text func() []byte) error {
 
 // Share is [Log.Save] for a change that only the leader can make.
 func (l *Log) Share(name string, doc []byte) error {
-	if !l.node.Writes() {
-		return l.node.NotLeader()
+	if !l.lead.Writes() {
+		return l.lead.NotLeader()
 	}
 	return l.Save(name, doc)
 }
@@ -165,7 +171,7 @@ func (l *Log) Share(name string, doc []byte) error {
 // write appends the changes that take returns, or the whole table if that is due or take returns nil. It returns when
 // the record is as safe as the mode promises for messages.
 func (l *Log) write(t *keptTable, take, encode func() []byte) error {
-	ctx, cancel := context.WithTimeout(context.Background(), l.node.Conf().SlaveTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), l.env.Conf().SlaveTimeout)
 	defer cancel()
 	if why := t.unread.Load(); why != nil {
 		return *why // the table here is not the newest, and would replace that
@@ -215,7 +221,7 @@ func (l *Log) write(t *keptTable, take, encode func() []byte) error {
 
 // append writes one text of a table to the log.
 func (l *Log) append(ctx context.Context, t *keptTable, text []byte, whole bool) error {
-	sealed, err := t.spec.Seal(l.node.Conf(), text)
+	sealed, err := t.spec.Seal(l.env.Conf(), text)
 	if err != nil {
 		t.Forget() // the changes are taken, so the whole table is next
 		return err
@@ -225,9 +231,9 @@ func (l *Log) append(ctx context.Context, t *keptTable, text []byte, whole bool)
 		t.keep(text)
 	}
 	if whole && t.UnderWay() && len(text) > largeTable && l.trouble.Due("slow "+t.name) {
-		l.node.Log.Warn("a metadata table takes longer than slaveTimeout to reach the disk or the replicas: "+
+		l.env.Log.Warn("a metadata table takes longer than slaveTimeout to reach the disk or the replicas: "+
 			"sends and changes wait until it has arrived",
-			"table", t.name, "bytes", len(text), "slaveTimeout", l.node.Conf().SlaveTimeout)
+			"table", t.name, "bytes", len(text), "slaveTimeout", l.env.Conf().SlaveTimeout)
 	}
 	return err
 }
@@ -240,22 +246,22 @@ const syncName = "sync"
 
 // Persist returns when all that was written so far survives a power cut.
 func (l *Log) Persist(ctx context.Context) error {
-	if l.node.Store.Options().Flush == engine.SyncFlush {
+	if l.store.Options().Flush == engine.SyncFlush {
 		return nil
 	}
-	if l.node.Mode().Consensus() {
-		return l.node.Store.SaveMeta(ctx, syncName, nil)
+	if l.lead.Mode().Consensus() {
+		return l.store.SaveMeta(ctx, syncName, nil)
 	}
-	return l.node.Can.Flusher.Flush(ctx)
+	return l.store.Flush(ctx)
 }
 
 // release unpins the part of the log that no table needs any more.
 func (l *Log) release() {
-	first := l.node.Store.Max()
+	first := l.store.Max()
 	for _, t := range l.all {
 		// Only this node can be relied on to write a table again. A master of Apache or of an earlier release does not.
-		abandoned := !l.node.Writes() && (t.Elsewhere.Load() || t.Abandoned())
-		if pos, ok := t.Begin(); ok && !abandoned && pos >= l.node.Store.Min() {
+		abandoned := !l.lead.Writes() && (t.Elsewhere.Load() || t.Abandoned())
+		if pos, ok := t.Begin(); ok && !abandoned && pos >= l.store.Min() {
 			first = min(first, pos)
 		}
 	}
@@ -272,12 +278,12 @@ func (l *Log) Follow() (complete bool) {
 		case !read:
 			complete = false
 			if !errors.Is(err, tablelog.ErrMoved) && l.trouble.Due("follow "+t.name) {
-				l.node.Log.Warn("a record of metadata cannot be read yet, trying again: "+
+				l.env.Log.Warn("a record of metadata cannot be read yet, trying again: "+
 					"until then this node applies and makes no changes of the table",
 					"table", t.name, "err", err)
 			}
 		case err != nil:
-			l.node.Log.Error("a metadata table in the log cannot be read: "+
+			l.env.Log.Error("a metadata table in the log cannot be read: "+
 				"this node keeps what it has of it until the leader writes it whole again",
 				"table", t.name, "err", err)
 		}
@@ -287,7 +293,7 @@ func (l *Log) Follow() (complete bool) {
 	if !complete && !l.retrying.Swap(true) {
 		time.AfterFunc(tableRetry, func() {
 			l.retrying.Store(false)
-			l.node.WakeRoles()
+			l.lead.Wake()
 		})
 	}
 	return complete
@@ -299,7 +305,7 @@ func (l *Log) takeIn(t *keptTable) (read bool, err error) {
 	defer t.taking.Unlock()
 
 	if next := t.ahead.Load(); next > 0 {
-		if _, high, _ := l.node.Store.QueueRange(tablelog.Topic, t.Queue()); high < next && !l.HasLeader() {
+		if _, high, _ := l.store.QueueRange(tablelog.Topic, t.Queue()); high < next && !l.HasLeader() {
 			t.Skip() // these records are older than the file
 			return true, nil
 		}
@@ -428,7 +434,7 @@ func (l *Log) flushLog() (files bool, err error) {
 			continue
 		}
 		inherited := t.spec.Eager && t.Elsewhere.Load() || t.renew.Load() > 0
-		old := l.node.Writes() && (t.Old() || inherited)
+		old := l.lead.Writes() && (t.Old() || inherited)
 		if old && t.saver != nil {
 			t.saver.Changed()
 		} else if old && t.Kept() != nil {

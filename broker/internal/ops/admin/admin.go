@@ -1,14 +1,13 @@
 package admin
 
 import (
-	"rmq/broker/internal/addon/delay"
-	"rmq/broker/internal/addon/receive"
 	"rmq/broker/internal/core/clients"
+	"rmq/broker/internal/core/env"
 	"rmq/broker/internal/core/feature"
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/metadata"
 	"rmq/broker/internal/core/metrics"
-	"rmq/broker/internal/core/node"
-	"rmq/broker/internal/core/produce"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/progress"
 	"rmq/broker/internal/core/pull"
 	"rmq/broker/internal/core/rpc"
@@ -21,14 +20,13 @@ import (
 // (org.apache.rocketmq.broker.processor.AdminBrokerProcessor, QueryMessageProcessor).
 type Service struct {
 	feature.Base
-	*node.Node
+	*env.Env
+	lead     *lead.Lead
+	store    *msgstore.Store
 	mux      *rpc.Mux
 	meta     *metadata.Service
 	clients  *clients.Service
-	delay    *delay.Service
 	pull     *pull.Service
-	receive  *receive.Service
-	produce  *produce.Service
 	progress *progress.Service
 
 	// How long creations take: [0] those that failed, [1] those that succeeded.
@@ -38,25 +36,23 @@ type Service struct {
 
 // New makes the feature.
 func New(
-	n *node.Node,
+	e *env.Env,
+	l *lead.Lead,
+	store *msgstore.Store,
 	mux *rpc.Mux,
 	meta *metadata.Service,
 	members *clients.Service,
-	delays *delay.Service,
 	pulls *pull.Service,
-	receiver *receive.Service,
-	sends *produce.Service,
 	groups *progress.Service,
 ) *Service {
 	svc := &Service{
-		Node:     n,
+		Env:      e,
+		lead:     l,
+		store:    store,
 		mux:      mux,
 		meta:     meta,
 		clients:  members,
-		delay:    delays,
 		pull:     pulls,
-		receive:  receiver,
-		produce:  sends,
 		progress: groups,
 	}
 	for i := range svc.topicTimes {

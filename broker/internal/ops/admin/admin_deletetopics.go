@@ -36,7 +36,7 @@ func (svc *Service) deleteTopics(topics ...string) error {
 			return reject.Invalidf("The topic[%s] is conflict with system topic.", topic)
 		}
 	}
-	if no := svc.receive.Pops.NotReady(); no != nil {
+	if no := svc.lead.NotReady(); no != nil {
 		return reject.Errorf(no.Code, "%s", no.Remark)
 	}
 
@@ -51,7 +51,7 @@ func (svc *Service) deleteTopics(topics ...string) error {
 		if c != nil {
 			configs = append(configs, c)
 		}
-		if _, hasMessages := svc.Can.Remover.QueuesOf(topic); c != nil || hasMessages {
+		if _, hasMessages := svc.store.QueuesOf(topic); c != nil || hasMessages {
 			used = append(used, topic)
 		}
 	}
@@ -62,7 +62,7 @@ func (svc *Service) deleteTopics(topics ...string) error {
 	_, err := svc.meta.Topics.DeleteAll(ctx, topics, func() error {
 		svc.meta.Deletions.Delete(used)
 		svc.meta.Deletions.AwaitEnd()
-		svc.receive.ForgetConsumers(gone)
+		svc.progress.ForgetConsumers(gone)
 		return svc.meta.Deletions.Commit()
 	})
 
@@ -71,5 +71,5 @@ func (svc *Service) deleteTopics(topics ...string) error {
 		svc.pull.WakeTopic(c)
 		svc.Stats.Topics.Remove(c.TopicName)
 	}
-	return errors.Join(err, svc.receive.PersistProgress())
+	return errors.Join(err, svc.progress.PersistProgress())
 }

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/broker/internal/addon/receive/lite"
 	"rmq/broker/internal/core/metadata"
 	"rmq/broker/internal/core/names"
 	"rmq/broker/internal/core/reject"
@@ -86,9 +85,9 @@ func (svc *Service) groupConfig(x *rpc.Exchange, h *protocol.GroupHeader) error 
 // deleteGroup answers 207. A member that is still online creates the group again with its next heartbeat.
 func (svc *Service) deleteGroup(_ *rpc.Exchange, h *protocol.DeleteSubscriptionGroupHeader) error {
 	_, err := svc.meta.Groups.Delete(h.GroupName)
-	svc.receive.Lites.Drop(func(b lite.Binding) bool {
-		return b.Group == h.GroupName
-	})
+	if lites := svc.progress.Lites; lites != nil {
+		lites.Unsubscribe(h.GroupName)
+	}
 	if h.CleanOffset || h.RemoveOffset {
 		svc.progress.ForgetGroup(h.GroupName)
 	}
@@ -96,7 +95,7 @@ func (svc *Service) deleteGroup(_ *rpc.Exchange, h *protocol.DeleteSubscriptionG
 	if err != nil {
 		return err
 	}
-	return reject.UnlessStored(svc.receive.PersistProgress())
+	return reject.UnlessStored(svc.progress.PersistProgress())
 }
 
 // groupForbidden answers 353.
@@ -228,7 +227,7 @@ func (svc *Service) addConsumeStats(
 			BrokerOffset:   at.End,
 			ConsumerOffset: at.Next,
 			PullOffset:     at.Pulled,
-			LastTimestamp:  max(svc.StoreTime(topic, id, at.Next-1, 0), 0),
+			LastTimestamp:  max(svc.store.StoreTimeOr(topic, id, at.Next-1, 0), 0),
 			Mode:           at.Mode,
 			Retrying:       at.Retrying,
 		}

@@ -184,11 +184,11 @@ func (svc *Service) topicStats(x *rpc.Exchange, h *protocol.TopicStatsHeader) er
 		TopicPutTPS: svc.Stats.TPS("TOPIC_PUT_NUMS", h.Topic),
 	}
 	for id := range max(c.ReadQueueNums, c.WriteQueueNums) {
-		low, high, _ := svc.Store.QueueRange(h.Topic, id)
+		low, high, _ := svc.store.Backend.QueueRange(h.Topic, id)
 		t.OffsetTable[svc.queueOf(h.Topic, id)] = protocol.TopicOffset{
 			MinOffset:           low,
 			MaxOffset:           high,
-			LastUpdateTimestamp: svc.StoreTime(h.Topic, id, high-1, 0),
+			LastUpdateTimestamp: svc.store.StoreTimeOr(h.Topic, id, high-1, 0),
 		}
 		if h.Storage {
 			t.Bytes += svc.queueBytes(h.Topic, id)
@@ -207,19 +207,19 @@ func (svc *Service) queueBytes(topic string, id int32) int64 {
 		samples       = 8
 		sampleEntries = 128
 	)
-	low, high, _ := svc.Local().QueueRange(topic, id)
+	low, high, _ := svc.store.Local().QueueRange(topic, id)
 	step := max((high-low)/samples, sampleEntries)
 	var bytes, count float64
 	for from := low; from < high; from += step {
-		entries, _ := svc.Local().Entries(topic, id, from, int(min(high-from, sampleEntries))) // retention may interfere
+		entries, _ := svc.store.Local().Entries(topic, id, from, int(min(high-from, sampleEntries))) // retention may interfere
 		for _, e := range entries {
 			bytes += float64(e.Size)
 			count++
 		}
 	}
 	size := int64(math.Round(bytes / max(count, 1) * float64(high-low)))
-	if svc.Tier != nil {
-		size += svc.Tier.ColdBytes(topic, id)
+	if svc.store.Tier != nil {
+		size += svc.store.Tier.ColdBytes(topic, id)
 	}
 	return size
 }
@@ -234,10 +234,7 @@ func (svc *Service) systemTopics(x *rpc.Exchange, _ *rpc.NoHeader) error {
 func (svc *Service) consumedByWho(x *rpc.Exchange, h *topicHeader) error {
 	online := svc.clients.Consumers.GroupsOn(h.Topic)
 	withOffsets := svc.clients.Offsets.GroupsOf(h.Topic)
-	groups := slices.Concat(online, withOffsets)
-	if svc.receive.Lites.Index(h.Topic) != nil {
-		groups = append(groups, svc.receive.LiteGroups()[h.Topic]...)
-	}
+	groups := slices.Concat(online, withOffsets, svc.progress.LiteGroups()[h.Topic])
 	slices.Sort(groups)
 	return x.Body(protocol.GroupList{GroupList: slices.Compact(groups)})
 }
@@ -252,18 +249,18 @@ func (svc *Service) consumeTimeSpan(x *rpc.Exchange, h *protocol.QueryConsumeTim
 	now := svc.Clock().UnixMilli()
 	var b protocol.ConsumeTimeSpanBody
 	for id := range c.WriteQueueNums {
-		low, high, _ := svc.Store.QueueRange(h.Topic, id)
+		low, high, _ := svc.store.Backend.QueueRange(h.Topic, id)
 		s := protocol.QueueTimeSpan{
 			MessageQueue: svc.queueOf(h.Topic, id),
-			MinTimeStamp: svc.StoreTime(h.Topic, id, low, -1),
-			MaxTimeStamp: svc.StoreTime(h.Topic, id, high-1, -1),
+			MinTimeStamp: svc.store.StoreTimeOr(h.Topic, id, low, -1),
+			MaxTimeStamp: svc.store.StoreTimeOr(h.Topic, id, high-1, -1),
 		}
 
 		at := svc.progress.ProgressOf(h.Group, h.Topic, id)
 		consumed := at.Next
 		s.ConsumeTimeStamp = s.MinTimeStamp
 		if consumed > 0 {
-			s.ConsumeTimeStamp = svc.StoreTime(h.Topic, id, consumed-1, s.MinTimeStamp)
+			s.ConsumeTimeStamp = svc.store.StoreTimeOr(h.Topic, id, consumed-1, s.MinTimeStamp)
 		}
 
 		// The delay is the age of the oldest message that the group has not consumed.
@@ -280,7 +277,7 @@ const maxQueueEntries = 4096
 
 // queryConsumeQueue answers 321: the stored entries of a queue, and whether each matches a group's subscription.
 func (svc *Service) queryConsumeQueue(x *rpc.Exchange, h *protocol.QueryConsumeQueueHeader) error {
-	low, high, ok := svc.Store.QueueRange(h.Topic, h.QueueID)
+	low, high, ok := svc.store.Backend.QueueRange(h.Topic, h.QueueID)
 	if !ok {
 		return reject.Errorf(protocol.ResponseSystemError, "%d@%s is not exist!", h.QueueID, h.Topic)
 	}
@@ -291,7 +288,7 @@ func (svc *Service) queryConsumeQueue(x *rpc.Exchange, h *protocol.QueryConsumeQ
 	}
 
 	count := max(0, min(int(h.Count), maxQueueEntries))
-	entries, err := svc.Store.Entries(h.Topic, h.QueueID, h.Index, count)
+	entries, err := svc.store.Backend.Entries(h.Topic, h.QueueID, h.Index, count)
 	if err != nil {
 		return err
 	}
@@ -327,7 +324,7 @@ func wantsTag(s *protocol.SubscriptionData, tagsHash int64) bool {
 func (svc *Service) cleanUnusedTopics(_ *rpc.Exchange, _ *rpc.NoHeader) error {
 	var unused []string
 	last := ""
-	for _, q := range svc.Store.Queues() {
+	for _, q := range svc.store.Queues() {
 		if q.Topic == last {
 			continue
 		}
@@ -335,23 +332,23 @@ func (svc *Service) cleanUnusedTopics(_ *rpc.Exchange, _ *rpc.NoHeader) error {
 			continue
 		}
 		last = q.Topic
-		if _, hasMessages := svc.Can.Remover.QueuesOf(q.Topic); hasMessages {
+		if _, hasMessages := svc.store.QueuesOf(q.Topic); hasMessages {
 			evidence.DeleteTopic.Record(svc.Log, 1).Warn("queues of a topic that does not exist are removed",
 				"why", "cleanUnusedTopic was requested", "topic", q.Topic)
 		}
 		unused = append(unused, q.Topic)
 	}
-	return svc.Can.Remover.RemoveTopics(unused)
+	return svc.store.RemoveTopics(unused)
 }
 
 // cleanExpiredQueues answers 306: it removes the queues whose last message is no longer in the log.
 func (svc *Service) cleanExpiredQueues(_ *rpc.Exchange, _ *rpc.NoHeader) error {
-	return svc.Store.RemoveExpiredQueues()
+	return svc.store.RemoveExpiredQueues()
 }
 
 // deleteExpired answers 329: it deletes expired segments now, whatever the hour.
 func (svc *Service) deleteExpired(_ *rpc.Exchange, _ *rpc.NoHeader) error {
-	svc.Store.DeleteExpired()
+	svc.store.DeleteExpired()
 	return nil
 }
 

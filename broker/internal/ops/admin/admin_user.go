@@ -56,7 +56,7 @@ func (svc *Service) copiedFromMaster(relay rpc.Processor) rpc.Processor {
 	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
 		resp := relay(c, req)
 		rejected := resp.Code == int32(protocol.ResponseNoPermission) && !svc.meta.Users.Required()
-		if !rejected || !acl.AtHostOf(rpc.StateOf(c).Source(svc.Conf()), svc.Role().Client) {
+		if !rejected || !acl.AtHostOf(rpc.StateOf(c).Source(svc.Conf()), svc.lead.Role().LeaderAddr) {
 			return resp
 		}
 		// Apache's tool goes through the nodes in any order, and stops at an error. Ours begins with the master.

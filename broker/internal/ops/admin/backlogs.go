@@ -4,7 +4,6 @@ import (
 	"rmq/broker/internal/core/names"
 	"rmq/engine"
 	"rmq/internal/disk/format"
-	"rmq/message"
 	"rmq/remoting/protocol"
 )
 
@@ -14,7 +13,7 @@ func (svc *Service) Backlogs(yield func(engine.Backlog) bool) {
 	if svc.Conf().CleanUnconsumed {
 		return
 	}
-	if !svc.Serving.Load() || svc.receive.Inheriting() {
+	if !svc.Serving.Load() || svc.progress.Loading() {
 		yield(engine.Backlog{Reader: "the consumer groups, whose progress is not loaded yet"})
 		return
 	}
@@ -24,7 +23,7 @@ func (svc *Service) Backlogs(yield func(engine.Backlog) bool) {
 		more = more && yield(engine.Backlog{Reader: reader, Topic: topic, Queue: queue, Offset: offset})
 	}
 	svc.unread(add)
-	if svc.Tier == nil {
+	if svc.store.Tier == nil {
 		svc.undelivered(add)
 	}
 }
@@ -40,7 +39,7 @@ func (svc *Service) unread(add backlogFunc) {
 		topic := t.TopicName
 		isDead := names.IsDLQTopic(topic) || topic == format.GivenUpTopic
 		// A segment is deleted only after its upload, and a bucket serves all but lite topics.
-		inBucket := svc.Tier != nil && t.MessageType() != protocol.TypeLite
+		inBucket := svc.store.Tier != nil && t.MessageType() != protocol.TypeLite
 		if inBucket || len(readers[topic]) == 0 && !isDead {
 			continue
 		}
@@ -68,12 +67,10 @@ func (svc *Service) undelivered(add backlogFunc) {
 			add("consumer group "+group, s.topic, s.queue, s.from)
 		}
 	}
-	for level, ranges := range svc.delay.Schedule.Pending() {
-		add("the delivery of delayed messages", message.TopicSchedule, int32(level), ranges[0][0])
+	oldestEnd := svc.store.Min() + svc.store.Options().SegmentBytes
+	for _, w := range svc.progress.Waiting {
+		for _, b := range w.Vacate(oldestEnd) {
+			add(b.Reader, b.Topic, b.Queue, b.Offset)
+		}
 	}
-
-	oldestEnd := svc.Store.Min() + svc.Store.Options().SegmentBytes
-	add("the delivery of timed messages", message.TopicTimer, 0, svc.delay.VacateTimed(oldestEnd))
-	svc.produce.Transact.RewriteBefore(svc.EndsAt(oldestEnd, format.HalfTopic, 0))
-	add("open transactions", format.HalfTopic, 0, svc.produce.Transact.Oldest())
 }

@@ -76,11 +76,11 @@ func (c *census) take(ctx context.Context) *retire.Pending {
 	c.noteTopics(ctx)
 	c.noteUndelivered(ctx)
 
-	if err := c.svc.Store.WaitDispatchedPos(ctx, c.svc.Can.State.Appended()); err != nil {
+	if err := c.svc.store.WaitDispatchedPos(ctx, c.svc.store.Appended()); err != nil {
 		c.unknown("the newest messages", errCountTime)
 	}
 	for _, b := range c.backlogs {
-		low, high, _ := c.svc.QueueRange(b.topic, b.queue)
+		low, high, _ := c.svc.store.QueueRange(b.topic, b.queue)
 		c.add(b.topic, b.group, b.kind, high-max(b.from, low))
 	}
 	for _, s := range c.spans {
@@ -94,7 +94,7 @@ func (c *census) take(ctx context.Context) *retire.Pending {
 // noteTopics notes the progress of consumer groups.
 func (c *census) noteTopics(ctx context.Context) {
 	svc := c.svc
-	if svc.receive.Inheriting() {
+	if svc.progress.Loading() {
 		c.unknown("unacknowledged pops", errLoading)
 	}
 	for _, g := range c.groups() {
@@ -147,7 +147,7 @@ func (c *census) readers() map[string][]string {
 			readers[topic] = append(readers[topic], group)
 		}
 	}
-	for topic, groups := range c.svc.receive.LiteGroups() {
+	for topic, groups := range c.svc.progress.LiteGroups() {
 		for _, group := range groups {
 			add(group, topic)
 		}
@@ -173,7 +173,7 @@ func (c *census) readers() map[string][]string {
 // queues returns the number of queues of a topic, with those that have kept messages after the topic was made smaller.
 func (c *census) queues(t *protocol.TopicConfig) int32 {
 	n := max(t.ReadQueueNums, t.WriteQueueNums)
-	stored, _ := c.svc.Can.Remover.QueuesOf(t.TopicName)
+	stored, _ := c.svc.store.QueuesOf(t.TopicName)
 	for id := range stored {
 		n = max(n, id+1)
 	}
@@ -194,7 +194,7 @@ func (c *census) noteTopic(t *protocol.TopicConfig, groups []string) {
 	}
 
 	for id := range c.queues(t) {
-		_, high, _ := c.svc.QueueRange(topic, id)
+		_, high, _ := c.svc.store.QueueRange(topic, id)
 		c.result.Arrived += high
 		if len(groups) == 0 {
 			c.backlogs = append(c.backlogs, backlog{topic: topic, queue: id, kind: unowned})
@@ -227,43 +227,34 @@ func (c *census) noteRetries(group string) {
 	}
 	for id := range c.queues(t) {
 		from, _ := c.svc.clients.Offsets.Query([]byte(group), []byte(t.TopicName), id)
-		if q := c.svc.receive.Pops.Current(group, t.TopicName, id); q != nil {
+		if q := c.svc.progress.PopQueue(group, t.TopicName, id); q != nil {
 			from = q.Low()
 		}
-		c.noteSpans(t.TopicName, id, retire.Retry, [][2]int64{{from, math.MaxInt64}})
+		c.spans = append(c.spans, span{topic: t.TopicName, queue: id, kind: retire.Retry, from: from, to: math.MaxInt64})
 	}
 }
 
 // noteUndelivered notes the progress of transactions, timers and delay levels.
 func (c *census) noteUndelivered(ctx context.Context) {
-	halves, err := c.svc.produce.Transact.Pending(ctx)
-	if err != nil {
-		c.unknown("transactions", errLoading)
-	}
-	c.noteSpans(format.HalfTopic, 0, retire.Transaction, halves)
-
-	timed, uncounted := c.svc.delay.Timer.Pending()
-	c.noteSpans(message.TopicTimer, 0, retire.Timed, uncounted)
-	for topic, n := range timed {
-		if c.wants(topic) && c.svc.meta.Topics.Get(topic) != nil {
-			c.add(topic, "", retire.Timed, n)
+	for _, w := range c.svc.progress.Waiting {
+		p := w.Pending(ctx)
+		if p.Loading != "" {
+			c.unknown(p.Loading, errLoading)
 		}
-	}
-
-	for level, ranges := range c.svc.delay.Schedule.Pending() {
-		c.noteSpans(message.TopicSchedule, int32(level), retire.Delayed, ranges)
-	}
-}
-
-func (c *census) noteSpans(topic string, queue int32, kind retire.Kind, ranges [][2]int64) {
-	for _, r := range ranges {
-		c.spans = append(c.spans, span{topic: topic, queue: queue, kind: kind, from: r[0], to: r[1]})
+		for _, s := range p.Spans {
+			c.spans = append(c.spans, span{topic: s.Topic, queue: s.Queue, kind: s.Kind, from: s.From, to: s.To})
+		}
+		for topic, n := range p.Timed {
+			if c.wants(topic) && c.svc.meta.Topics.Get(topic) != nil {
+				c.add(topic, "", retire.Timed, n)
+			}
+		}
 	}
 }
 
 // read counts the records of a span.
 func (c *census) read(ctx context.Context, s span) error {
-	low, high, _ := c.svc.QueueRange(s.topic, s.queue)
+	low, high, _ := c.svc.store.QueueRange(s.topic, s.queue)
 	s.from = max(s.from, low)
 	s.to = min(s.to, high)
 	for s.from < s.to {
@@ -285,13 +276,13 @@ func (c *census) readBatch(ctx context.Context, s span) (next int64, err error) 
 	switch {
 	case ctx.Err() != nil:
 		return 0, errCountTime
-	case !c.readsBucket && c.svc.Cold(s.topic, s.queue, s.from):
+	case !c.readsBucket && c.svc.store.Cold(s.topic, s.queue, s.from):
 		return 0, errInBucket
 	}
 
 	var r engine.ReadResult
 	defer r.Release()
-	err = c.svc.Read(&r, &engine.ReadQuery{
+	err = c.svc.store.Read(&r, &engine.ReadQuery{
 		Topic:       s.topic,
 		QueueID:     s.queue,
 		Offset:      s.from,

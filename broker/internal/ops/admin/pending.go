@@ -33,7 +33,7 @@ var mayCount = acl.From(func(needs []acl.Need, req *protocol.Command) ([]acl.Nee
 
 // pendingMessages answers GET_PENDING_MESSAGES.
 func (svc *Service) pendingMessages(x *rpc.Exchange, h *retire.Query) error {
-	if no := svc.receive.Pops.NotReady(); no != nil {
+	if no := svc.lead.NotReady(); no != nil {
 		return no
 	}
 	var list protocol.TopicList

@@ -48,14 +48,14 @@ func (svc *Service) queryMessage(x *rpc.Exchange, h *protocol.QueryMessageHeader
 		x.Resp.Code = int32(protocol.ResponseQueryNotFound)
 		x.Resp.SetRemark("can not find message, maybe time range not correct")
 	}
-	if svc.Start() < svc.Store.Min() {
-		if since := svc.Earliest(); h.BeginTimestamp < since {
+	if svc.store.Start() < svc.store.Min() {
+		if since := svc.store.Earliest(); h.BeginTimestamp < since {
 			x.Resp.SetRemark(protocol.RemarkNotSearched + time.UnixMilli(since).UTC().Format(time.RFC3339))
 		}
 	}
 	return x.Ext(protocol.QueryMessageResponse{
 		IndexLastUpdateTimestamp: svc.Clock().UnixMilli(),
-		IndexLastUpdatePhyOffset: svc.Store.Dispatched(),
+		IndexLastUpdatePhyOffset: svc.store.Dispatched(),
 	})
 }
 
@@ -67,7 +67,7 @@ const maxKeyEntries = 1 << 14
 // reads more entries if too few are left.
 func (svc *Service) withKey(who acl.Caller, h *protocol.QueryMessageHeader, limit int) ([]int64, error) {
 	for ask := limit; ; ask *= 4 {
-		named, err := svc.Store.QueryKey(h.Topic, h.Key, ask, h.BeginTimestamp, h.EndTimestamp)
+		named, err := svc.store.QueryKey(h.Topic, h.Key, ask, h.BeginTimestamp, h.EndTimestamp)
 		if err != nil {
 			return nil, err
 		}
@@ -84,7 +84,7 @@ func (svc *Service) withKey(who acl.Caller, h *protocol.QueryMessageHeader, limi
 
 // meant reports whether the message at pos matches a query. An unreadable one does, so that the caller reports it.
 func (svc *Service) meant(who acl.Caller, h *protocol.QueryMessageHeader, pos int64) (yes bool) {
-	r, err := svc.Store.Lookup(pos)
+	r, err := svc.store.Backend.Lookup(pos)
 	if r == nil {
 		return true
 	}

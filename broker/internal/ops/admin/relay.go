@@ -6,10 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"rmq/broker/internal/addon/receive/pop"
 	"rmq/broker/internal/core/clients"
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/names"
-	"rmq/broker/internal/core/node"
 	"rmq/broker/internal/core/progress"
 	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/rpc"
@@ -188,14 +187,14 @@ func (svc *Service) statusOf(
 func (svc *Service) resetOffset(x *rpc.Exchange, h *protocol.ResetOffsetHeader) error {
 	c := svc.meta.Topics.Get(h.Topic)
 	switch {
-	case !svc.Leads():
+	case !svc.lead.Leads():
 		return reject.Errorf(protocol.ResponseSystemError, "Can not reset offset in slave broker")
 	case c == nil:
 		return reject.Errorf(protocol.ResponseTopicNotExist, "Topic %s does not exist", h.Topic)
 	case svc.meta.Groups.Get(h.Group) == nil:
 		return reject.Errorf(protocol.ResponseSubscriptionGroupNotExist, "Group %s does not exist", h.Group)
-	case !svc.Writes():
-		return node.ErrNotWriting
+	case !svc.lead.Writes():
+		return lead.ErrNotWriting
 	case !svc.Conf().ServerSideReset && h.QueueID < 0 && svc.pullsOnly(h.Group, c):
 		return svc.resetByClients(x, h, c)
 	}
@@ -214,7 +213,7 @@ func (svc *Service) resetOffset(x *rpc.Exchange, h *protocol.ResetOffsetHeader) 
 			Group:    h.Group,
 			Topic:    h.Topic,
 			QueueID:  id,
-			To:       pop.Position{Next: offset},
+			To:       clients.Position{Next: offset},
 			BackOnly: backOnly,
 			HandOut:  true,
 		})
@@ -223,7 +222,7 @@ func (svc *Service) resetOffset(x *rpc.Exchange, h *protocol.ResetOffsetHeader) 
 		}
 		b.OffsetTable[svc.queueOf(h.Topic, id)] = table[id]
 	}
-	if err := svc.receive.PersistProgress(); err != nil {
+	if err := svc.progress.PersistProgress(); err != nil {
 		return err
 	}
 	svc.Log.Info("offsets reset", "group", h.Group, "topic", h.Topic, "offsets", table)
@@ -233,12 +232,11 @@ func (svc *Service) resetOffset(x *rpc.Exchange, h *protocol.ResetOffsetHeader) 
 // pullsOnly reports whether a group pulls all queues of a topic. Only such members can reset their offsets themselves.
 func (svc *Service) pullsOnly(group string, topic *protocol.TopicConfig) bool {
 	for id := range topic.ReadQueueNums {
-		if svc.receive.Pops.Current(group, topic.TopicName, id) != nil {
+		if svc.progress.PopQueue(group, topic.TopicName, id) != nil {
 			return false
 		}
 	}
-	_, isLite := svc.progress.LiteBinding(group, topic.TopicName)
-	return !isLite
+	return !svc.progress.IsLite(group, topic.TopicName)
 }
 
 // resetTargets returns the new offset of each queue.
@@ -247,7 +245,7 @@ func (svc *Service) resetTargets(h *protocol.ResetOffsetHeader, c *protocol.Topi
 		if h.QueueID >= names.MaxQueueID {
 			return nil, reject.Invalidf("queueId %d is not in 0 to %d", h.QueueID, names.MaxQueueID-1)
 		}
-		low, high, _ := svc.Store.QueueRange(h.Topic, h.QueueID)
+		low, high, _ := svc.store.Backend.QueueRange(h.Topic, h.QueueID)
 		// An offset of -1 means that the request has a time instead.
 		if h.Offset != -1 {
 			if h.Offset < low || h.Offset > high+1 {
@@ -277,10 +275,10 @@ func (svc *Service) resetTargets(h *protocol.ResetOffsetHeader, c *protocol.Topi
 // resetTarget returns the offset of a time, or the end of the queue for a time below 0.
 func (svc *Service) resetTarget(topic string, id int32, millis int64) (int64, error) {
 	if millis < 0 {
-		_, high, _ := svc.Store.QueueRange(topic, id)
+		_, high, _ := svc.store.QueueRange(topic, id)
 		return high, nil
 	}
-	return svc.OffsetByTime(topic, id, millis, engine.LowerBound)
+	return svc.store.OffsetByTime(topic, id, millis, engine.LowerBound)
 }
 
 // resetByClients resets offsets as 4.9 does: it sends the new offsets to every member of the group (220). Offsets move

@@ -14,8 +14,8 @@ import (
 	"strings"
 
 	"rmq/broker/internal/core/conf"
+	"rmq/broker/internal/core/env"
 	"rmq/broker/internal/core/names"
-	"rmq/broker/internal/core/node"
 	"rmq/broker/internal/core/storage"
 	"rmq/broker/internal/core/tablelog"
 	"rmq/broker/internal/core/tables"
@@ -57,7 +57,7 @@ func Run(ctx context.Context, o ConvertOptions, specs []tables.Spec) (*Converted
 	if err != nil {
 		return nil, err
 	}
-	ip, err := node.ResolveIP(o.Member.BrokerIP1)
+	ip, err := env.ResolveIP(o.Member.BrokerIP1)
 	if err != nil {
 		return nil, err
 	}

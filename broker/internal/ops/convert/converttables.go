@@ -66,7 +66,7 @@ func (v *conversion) loadTables() error {
 			return err
 		}
 		v.tables.files = append(v.tables.files, f)
-		if t.Name == delay.TimerName {
+		if t.Name == names.TimerName {
 			timerDoc = f.text
 		}
 	}
@@ -151,7 +151,7 @@ func (v *conversion) writeTables() (err error) {
 	for _, f := range v.tables.files {
 		text := f.text
 		switch {
-		case f.Name == delay.TimerName:
+		case f.Name == names.TimerName:
 			text, err = v.timerText()
 		case text == nil || v.outdated(f):
 			continue
@@ -190,7 +190,7 @@ func (v *conversion) outdated(f sourceFile) bool {
 	}
 	if next == 0 {
 		// Without its record, the progress may count messages that were lost with the end of the log.
-		return f.Name == delay.DelayOffsetName && f.from.Next > 0
+		return f.Name == names.DelayOffsetName && f.from.Next > 0
 	}
 	return f.from.Next != next || f.from.Tag != v.tables.tags[f.Queue]
 }

@@ -6,28 +6,27 @@ import (
 	"sync"
 	"time"
 
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/lead"
+	"rmq/broker/internal/core/msgstore"
+	"rmq/broker/internal/core/stats"
 	"rmq/engine"
 	"rmq/internal/server/health"
 )
 
 func (svc *Service) storeFailure() []health.Condition {
-	if err := svc.Poison.Load(); err != nil {
+	if err := svc.store.Poison.Load(); err != nil {
 		return []health.Condition{health.StoreFailed.New("the store has failed: %v", *err)}
 	}
 	return nil
 }
-
-// noMessages begins the reasons for which sends are rejected.
-const noMessages = "no messages are taken: "
 
 // rejection returns the reason for which the store rejects sends.
 func (svc *Service) rejection() []health.Condition {
 	if failed := svc.storeFailure(); failed != nil {
 		return failed
 	}
-	if err := svc.Can.State.Refusal(); err != nil {
-		return []health.Condition{kindOfRejection(err).Explained(noMessages + err.Error())}
+	if err := svc.store.Refusal(); err != nil {
+		return []health.Condition{kindOfRejection(err).Explained(lead.NoMessages + err.Error())}
 	}
 	return nil
 }
@@ -56,12 +55,12 @@ const fillingPercent = 75
 // disks returns the faults of disks that still take writes.
 func (svc *Service) disks() (all []health.Condition) {
 	c := svc.Conf()
-	s := svc.Store.Stats()
+	s := svc.store.Stats()
 	fullest := ""
 	percent := 0
 	for _, dir := range svc.storeDirs() {
-		u, err := svc.Env.FS.Usage(dir)
-		if used := int(100 * node.UsedRatio(u)); err == nil && used > percent {
+		u, err := svc.FS.Usage(dir)
+		if used := int(100 * msgstore.UsedRatio(u)); err == nil && used > percent {
 			fullest, percent = dir, used
 		}
 	}
@@ -76,12 +75,12 @@ func (svc *Service) disks() (all []health.Condition) {
 
 	now := time.Now()
 	if n := svc.forced.Growth(now, s.ForcedBytes, time.Minute); n > 0 {
-		all = append(all, health.EarlyDeletion.New("%s of messages were deleted early because the disk is too full", humanBytes(n)))
+		all = append(all, health.EarlyDeletion.New("%s of messages were deleted early because the disk is too full", stats.HumanBytes(n)))
 	}
 	if s.ForcedStopped {
 		all = append(all, health.EarlyDeletionStopped.New("early deletion is stopped because it frees no space on the disk"))
 	}
-	if took := svc.syncs.slow(now, &s); took > 0 && svc.Impairment().Part != "disk" {
+	if took := svc.syncs.slow(now, &s); took > 0 && svc.lead.Impairment().Part != "disk" {
 		all = append(all, health.DiskSlow.New("the disk of %s is slow: a sync takes %v",
 			c.StorePathCommitLog, took.Round(time.Millisecond)))
 	}

@@ -5,7 +5,6 @@ import (
 	"rmq/broker/internal/core/metrics"
 	"rmq/internal/server/health"
 	"rmq/internal/server/witness"
-	"rmq/replication"
 )
 
 var (
@@ -17,11 +16,11 @@ var (
 )
 
 // failoverConditions returns what a node with automatic failover lacks to survive the next fault.
-func failoverConditions(role replication.Role, st witness.State, c *conf.Config) (all []health.Condition) {
+func failoverConditions(leads bool, st witness.State, c *conf.Config) (all []health.Condition) {
 	switch {
 	case st.Unready != "":
 		all = append(all, health.CannotTakeOver.New("this slave could not take over: %s", st.Unready))
-	case role != replication.Leader:
+	case !leads:
 	case st.Phase == witness.Alone && (c.HAStrict || c.MinInSync > 1):
 		all = append(all, health.NoSlaveInSync.New("this master has no partner, and haStrict or minInSyncReplicas requires two copies"))
 	case st.Phase == witness.Alone:
@@ -36,7 +35,7 @@ func failoverConditions(role replication.Role, st witness.State, c *conf.Config)
 
 // collectFailover emits the state of automatic failover, if that is on.
 func (svc *Service) collectFailover(m metrics.Scrape) {
-	st := svc.Failover()
+	st := svc.lead.Failover()
 	if st.Phase == "" {
 		return
 	}

@@ -45,12 +45,11 @@ func (svc *Service) Notes() []string {
 
 // Conditions implements [feature.Feature], for the parts of a broker that are not features.
 func (svc *Service) Conditions() []health.Condition {
-	st := svc.Store.Status()
 	all := slices.Concat(
 		svc.registration(),
 		svc.rejection(),
-		replicaConditions(st),
-		failoverConditions(st.Role, svc.Failover(), svc.Conf()),
+		svc.lead.Conditions(),
+		failoverConditions(svc.lead.LogRole().IsLeader(), svc.lead.Failover(), svc.Conf()),
 		svc.impairment(),
 		svc.settings(),
 	)
@@ -78,8 +77,7 @@ func (svc *Service) NoteClosedPort(why string) {
 
 func (svc *Service) certificates() []health.Condition {
 	// No node verifies a broker without replicas, and its clients may well have another CA than its name servers.
-	st := svc.Store.Status()
-	alone := svc.Leads() && len(st.Peers) == 0 && !expectsSlave(st.Mode)
+	alone := svc.lead.Leads() && svc.lead.Replicas().Expected == 0
 	return slices.DeleteFunc(svc.TLS.Port.Watch.Conditions(), func(c health.Condition) bool {
 		return alone && c.Kind == health.CertificateRejected
 	})

@@ -113,7 +113,7 @@ func (svc *Service) SampleHistory() {
 
 	// Only a leader reports lag, because the console adds up the figures of the brokers.
 	lag := map[string]float64{}
-	if svc.Leads() {
+	if svc.lead.Leads() {
 		svc.Progress.EachConsumed(func(group, topic string) bool {
 			if !names.IsSystemGroup(group) {
 				lag[group] += float64(svc.behind(group, topic))

@@ -8,13 +8,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"rmq/broker/internal/core/metrics"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/names"
-	"rmq/broker/internal/core/node"
 	"rmq/broker/internal/core/stats"
 	"rmq/broker/internal/ops/admin"
 	"rmq/internal/server/certs"
 	"rmq/internal/server/health"
-	"rmq/replication"
 )
 
 // The metrics have the names that the Prometheus exporter of Apache 5.x writes. Those that only this broker has begin
@@ -129,7 +128,7 @@ func (svc *Service) collectTables(m metrics.Scrape) {
 		m.Gauge(descExpiry, float64(end.Unix()))
 	}
 	m.Counter(descSendFailed, svc.Stats.Failed.Load())
-	m.Counter(descPassedOver, svc.Damage.Passed.Load())
+	m.Counter(descPassedOver, svc.store.Damage.Passed.Load())
 }
 
 // collectMessagesIn emits a series for each topic, or one total if there are too many. A subset of the topics would differ in
@@ -202,7 +201,7 @@ func (svc *Service) collectMessagesOut(m metrics.Scrape) {
 
 // collectStorage emits the positions and counters of the log, and the usage of its disk.
 func (svc *Service) collectStorage(m metrics.Scrape) {
-	s := svc.Store.Stats()
+	s := svc.store.Stats()
 	at := []string{"local", "disk"}
 	m.Gauge(descStorageSize, float64(s.Visible-s.Min), at...)
 	unflushed := max(s.Appended-s.Flushed, 0)
@@ -210,7 +209,7 @@ func (svc *Service) collectStorage(m metrics.Scrape) {
 	undispatched := max(s.Visible-s.Dispatched, 0)
 	m.Gauge(descDispatchBehind, float64(undispatched), at...)
 	now := svc.Clock().UnixMilli()
-	earliest := max(svc.Earliest(), 0)
+	earliest := max(svc.store.Earliest(), 0)
 	m.Gauge(descReserveTime, metrics.Age(now, earliest), at...)
 
 	marks := map[string]int64{
@@ -249,12 +248,12 @@ func (svc *Service) collectDisks(m metrics.Scrape) {
 	c := svc.Conf()
 	var ratios []float64
 	for _, dir := range svc.storeDirs() {
-		u, err := svc.Env.FS.Usage(dir)
+		u, err := svc.FS.Usage(dir)
 		if err != nil || u.Total <= 0 {
 			continue
 		}
-		ratios = append(ratios, node.UsedRatio(u))
-		m.Gauge(descDirUsed, node.UsedRatio(u), dir)
+		ratios = append(ratios, msgstore.UsedRatio(u))
+		m.Gauge(descDirUsed, msgstore.UsedRatio(u), dir)
 		if dir == c.StorePathCommitLog {
 			m.Gauge(descDiskFree, float64(u.Avail))
 		}
@@ -280,51 +279,27 @@ func (svc *Service) collectHealth(m metrics.Scrape) {
 	m.Gauge(descServers, float64(known), "true")
 	m.Gauge(descServers, float64(all-known), "false")
 
-	st := svc.Store.Status()
-	var inSync, connected int
-	expected := len(st.Peers)
-	for _, p := range st.Peers {
-		if p.InSync {
-			inSync++
-		}
-		if p.Quiet >= 0 {
-			connected++
-		}
-	}
-
-	// A synchronous master needs a slave even before the first one has connected. An alert on fewer replicas than
-	// expected must fire then.
-	if st.Role == replication.Leader && expectsSlave(st.Mode) {
-		expected = max(expected, 1)
-	}
-	// A slave counts only its master.
-	if st.Role == replication.Follower && !st.Mode.Properties().Consensus() {
-		expected = 1
-		if st.Quiet >= 0 && st.Quiet <= quietLimit && !waits(st) {
-			inSync = 1
-			connected = 1
-		}
-	}
-	m.Gauge(descInSync, float64(inSync))
-	m.Gauge(descConnected, float64(connected))
-	m.Gauge(descExpected, float64(expected))
+	replicas := svc.lead.Replicas()
+	m.Gauge(descInSync, float64(replicas.InSync))
+	m.Gauge(descConnected, float64(replicas.Connected))
+	m.Gauge(descExpected, float64(replicas.Expected))
 }
 
 // collectReplicas emits the role of this node and the state of the other nodes that have its log.
 func (svc *Service) collectReplicas(m metrics.Scrape) {
-	st := svc.Store.Status()
+	st := svc.lead.LogRole()
 	leads := 0.0
-	if st.Role == replication.Leader {
+	if st.IsLeader() {
 		leads = 1
 	}
-	m.Gauge(descLeads, leads, st.Mode.String(), st.Role.String())
+	m.Gauge(descLeads, leads, st.Mode.Name, st.Name())
 	m.Gauge(descEpoch, float64(st.Epoch))
-	impaired := map[string]float64{svc.Impairment().Part: 1}
+	impaired := map[string]float64{svc.lead.Impairment().Part: 1}
 	for _, part := range []string{"disk", "link"} {
 		m.Gauge(descImpaired, impaired[part], part)
 	}
-	m.Gauge(descConfirm, float64(st.Confirm))
-	for _, p := range st.Peers {
+	m.Gauge(descConfirm, float64(svc.lead.Confirmed()))
+	for _, p := range svc.lead.Peers() {
 		m.Gauge(descPeerLag, float64(p.LagBytes), p.ID, metrics.BoolText(p.InSync))
 		quiet := p.Quiet.Seconds()
 		if p.Quiet < 0 {

@@ -3,12 +3,12 @@ package monitor
 import (
 	"sync"
 
-	"rmq/broker/internal/addon/delay"
-	"rmq/broker/internal/addon/receive"
+	"rmq/broker/internal/core/env"
 	"rmq/broker/internal/core/feature"
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/metadata"
 	"rmq/broker/internal/core/metrics"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/progress"
 	"rmq/broker/internal/core/reconfig"
 	"rmq/broker/internal/core/register"
@@ -27,8 +27,6 @@ type Observed struct {
 	Mux      *rpc.Mux
 	Meta     *metadata.Service
 	Register *register.Service
-	Delay    *delay.Service
-	Receive  *receive.Service
 	Slave    *slave.Service
 	Progress *progress.Service
 	Reconfig *reconfig.Service
@@ -36,13 +34,17 @@ type Observed struct {
 
 	// AllConditions returns those of all features, this one included.
 	AllConditions func() []health.Condition
+	// DescribeAll adds the runtime information of all features.
+	DescribeAll func(info map[string]string)
 }
 
 // Service reports on the whole broker: readiness, runtime information, history, and the metrics of its traffic,
 // its log and its replicas.
 type Service struct {
 	feature.Base
-	*node.Node
+	*env.Env
+	lead  *lead.Lead
+	store *msgstore.Store
 	Observed
 
 	history history
@@ -56,8 +58,8 @@ type Service struct {
 }
 
 // New makes the feature.
-func New(n *node.Node, o Observed) *Service {
-	return &Service{Node: n, Observed: o}
+func New(e *env.Env, l *lead.Lead, store *msgstore.Store, o Observed) *Service {
+	return &Service{Env: e, lead: l, store: store, Observed: o}
 }
 
 // Routes implements [feature.Feature].
@@ -75,15 +77,15 @@ func (svc *Service) Routes(m *rpc.Mux) {
 
 // Run implements [feature.Feature].
 func (svc *Service) Run(g *run.Group) {
-	node.GoEvery(g, "stats", stats.StatsPeriod, svc.Stats.Sample)
-	node.GoEvery(g, "history", historyStep, svc.SampleHistory)
+	env.GoEvery(g, "stats", stats.StatsPeriod, svc.Stats.Sample)
+	env.GoEvery(g, "history", historyStep, svc.SampleHistory)
 	svc.Probe()
-	node.GoEvery(g, "probe", health.Period, svc.Probe)
+	env.GoEvery(g, "probe", health.Period, svc.Probe)
 }
 
 // Serve implements [feature.Feature].
 func (svc *Service) Serve(g *run.Group) {
-	node.GoEvery(g, "health", health.Period, func() { svc.Health() }) // dates the conditions
+	env.GoEvery(g, "health", health.Period, func() { svc.Health() }) // dates the conditions
 }
 
 // Collect implements [feature.Feature].

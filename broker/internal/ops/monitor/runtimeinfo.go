@@ -6,14 +6,13 @@ import (
 	"strconv"
 	"time"
 
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/rpc"
 	"rmq/broker/internal/core/stats"
 	"rmq/internal/base/version"
 	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
-	"rmq/replication"
 )
 
 // viewStats answers 315.
@@ -45,13 +44,12 @@ func (svc *Service) runtimeInfo(x *rpc.Exchange, h *protocol.RuntimeInfoHeader) 
 		svc.aboutTraffic(t)
 		svc.aboutStore(t)
 		svc.aboutDisks(t)
-		svc.Storage.AboutScrubber(t)
 		svc.aboutQueues(t)
-		svc.Receive.AboutLiteTopics(t)
+		svc.DescribeAll(t)
 	}
-	if !h.RoleOnly || !svc.Leads() {
-		maps.Copy(t, replication.Info(svc.Store))
-		svc.Failover().AddTo(t)
+	if !h.RoleOnly || !svc.lead.Leads() {
+		maps.Copy(t, svc.lead.Info())
+		svc.lead.Failover().AddTo(t)
 	}
 	if h.ReplicationOnly {
 		svc.Register.AddClaim(t)
@@ -70,7 +68,7 @@ func decimal(n int64) string {
 // aboutProcess adds the role, version and age of the process to t, the table of runtimeInfo.
 func (svc *Service) aboutProcess(t map[string]string) {
 	up := svc.Clock().Sub(svc.Stats.Boot)
-	t["brokerActive"] = strconv.FormatBool(svc.Leads())
+	t["brokerActive"] = strconv.FormatBool(svc.lead.Leads())
 	t["brokerVersion"] = decimal(protocol.Version)
 	t["brokerVersionDesc"] = protocol.VersionName(protocol.Version)
 	t["rmqVersion"] = version.String()
@@ -134,13 +132,13 @@ func (svc *Service) aboutTraffic(t map[string]string) {
 
 // aboutStore adds the positions of the log and the progress of timed and delayed messages to t.
 func (svc *Service) aboutStore(t map[string]string) {
-	s := svc.Store.Stats()
+	s := svc.store.Stats()
 	t["commitLogMinOffset"] = decimal(s.Min)
 	t["commitLogMaxOffset"] = decimal(s.Visible)
 	t["dispatchBehindBytes"] = decimal(max(s.Visible-s.Dispatched, 0))
 	t["dispatchMaxBuffer"] = "0" // nothing queues up between log and dispatcher
-	t["remainHowManyDataToFlush"] = humanBytes(max(s.Appended-s.Flushed, 0))
-	t["remainHowManyDataToCommit"] = humanBytes(max(s.Appended-s.Written, 0))
+	t["remainHowManyDataToFlush"] = stats.HumanBytes(max(s.Appended-s.Flushed, 0))
+	t["remainHowManyDataToCommit"] = stats.HumanBytes(max(s.Appended-s.Written, 0))
 	t["remainTransientStoreBufferNumbs"] = "0" // there is no such pool, as where transientStorePoolEnable is false
 
 	// Keys for benchmarks, which Apache does not have.
@@ -150,54 +148,29 @@ func (svc *Service) aboutStore(t map[string]string) {
 	t["logUnpreparedSegments"] = decimal(s.UnpreparedSegments)
 	t["logStalls"] = decimal(s.Stalls)
 	t["logOrderViolations"] = decimal(s.OrderViolations) // acknowledged before it was as safe as promised; always 0
-	if svc.Tier != nil {
-		st := svc.Tier.Stats()
-		t["tierPutTimes"] = decimal(st.Requests.Puts.Load())
-		t["tierPutBytes"] = decimal(st.Requests.PutBytes.Load())
-		t["tierGetTimes"] = decimal(st.Requests.Gets.Load())
-		t["tierGetBytes"] = decimal(st.Requests.GetBytes.Load())
-		t["tierBehindBytes"] = decimal(st.BehindBytes)
-		t["tierLossMillis"] = decimal(svc.LossMillis(&st))
-	}
 
 	t["pageCacheLockTimeMills"] = "0" // no append holds the lock over I/O
-	t["earliestMessageTimeStamp"] = decimal(svc.Earliest())
-
-	timed := svc.Delay.Timer.Progress()
-	waiting := int64(0)
-	for _, n := range timed.Waiting {
-		waiting += n
-	}
-	t["timerReadBehind"] = decimal(int64(timed.Late.Seconds()))
-	t["timerOffsetBehind"] = decimal(timed.Unread)
-	t["timerCongestNum"] = decimal(waiting)
-	t["timerEnqueueTps"] = fmt.Sprintf("%.1f", timed.InRate)
-	t["timerDequeueTps"] = fmt.Sprintf("%.1f", timed.OutRate)
-
-	for level, at := range svc.Delay.Schedule.Progress() {
-		key := "scheduleMessageOffset_" + strconv.Itoa(level)
-		t[key] = fmt.Sprintf("%d,%d", at[0], at[1])
-	}
+	t["earliestMessageTimeStamp"] = decimal(svc.store.Earliest())
 }
 
 // aboutDisks adds the usage of the disks of the log and of the queues to t.
 func (svc *Service) aboutDisks(t map[string]string) {
 	c := svc.Conf()
-	usage, err := svc.Env.FS.Usage(c.StorePathCommitLog)
+	usage, err := svc.FS.Usage(c.StorePathCommitLog)
 	if err != nil {
 		svc.Log.Warn("the disk usage cannot be read", "path", c.StorePathCommitLog, "err", err)
 	}
-	ratio := stats.JavaDouble(node.UsedRatio(usage))
+	ratio := stats.JavaDouble(msgstore.UsedRatio(usage))
 	t["commitLogDiskRatio"] = ratio
 	t["commitLogDiskRatio_"+c.StorePathCommitLog] = ratio
 
-	queues, err := svc.Env.FS.Usage(c.StorePathConsumeQueue)
+	queues, err := svc.FS.Usage(c.StorePathConsumeQueue)
 	if err != nil {
 		queues = usage // the directory is created with the first queue
 	}
-	t["consumeQueueDiskRatio"] = stats.JavaDouble(node.UsedRatio(queues))
+	t["consumeQueueDiskRatio"] = stats.JavaDouble(msgstore.UsedRatio(queues))
 	t["commitLogDirCapacity"] = fmt.Sprintf("Total : %s, Free : %s.",
-		humanBytes(usage.Total), humanBytes(usage.Free))
+		stats.HumanBytes(usage.Total), stats.HumanBytes(usage.Free))
 }
 
 // runtimeQueues has the executors that tools show, by their names in the answer.
@@ -222,39 +195,24 @@ func (svc *Service) aboutQueues(t map[string]string) {
 	t["EndTransactionThreadPoolQueueCapacity"] = strconv.Itoa(ends.Capacity)
 }
 
-// humanBytes writes a size with the units of org.apache.rocketmq.common.MixAll.humanReadableByteCount.
-func humanBytes(n int64) string {
-	const unit = 1024
-	if n < unit {
-		return fmt.Sprintf("%d B", n)
-	}
-	f := float64(n)
-	prefix := 0
-	for f >= unit && prefix < len("KMGTPE") {
-		f /= unit
-		prefix++
-	}
-	return fmt.Sprintf("%.1f %ciB", f, "KMGTPE"[prefix-1])
-}
-
 // haStatus answers 907: the state of replication, on a leader with that of its connected peers.
 func (svc *Service) haStatus(x *rpc.Exchange, _ *rpc.NoHeader) error {
-	st := svc.Store.Status()
+	st := svc.lead.LogRole()
 	info := protocol.HARuntimeInfo{
-		Master:                   st.Role == replication.Leader,
-		MasterCommitLogMaxOffset: svc.Store.Max(),
+		Master:                   st.IsLeader(),
+		MasterCommitLogMaxOffset: svc.store.Max(),
 		HAConnectionInfo:         []protocol.HAConnectionInfo{},
 	}
 	if !info.Master {
-		info.HAClientRuntimeInfo.MasterAddr = st.Client // of a group: its leader
+		info.HAClientRuntimeInfo.MasterAddr = st.LeaderAddr // of a group: its leader
 		if addr := svc.Slave.HAMaster.Load(); addr != nil {
 			info.HAClientRuntimeInfo.MasterAddr = *addr
 		}
-		info.HAClientRuntimeInfo.MaxOffset = st.Written
+		info.HAClientRuntimeInfo.MaxOffset = svc.lead.Written()
 		return x.Body(info)
 	}
 
-	for _, peer := range st.Peers {
+	for _, peer := range svc.lead.Peers() {
 		if peer.Quiet < 0 {
 			continue // not connected
 		}
@@ -274,7 +232,7 @@ func (svc *Service) haStatus(x *rpc.Exchange, _ *rpc.NoHeader) error {
 
 // epochs answers 1007: which node led when, by the epochs of masters or the terms of a raft group.
 func (svc *Service) epochs(x *rpc.Exchange, _ *rpc.NoHeader) error {
-	log := svc.Can.Chronicle
+	log := svc.lead.Can.Chronicle
 	if log == nil {
 		return reject.Errorf(protocol.ResponseSystemError,
 			"%s has no epochs: its log is kept without replication", svc.Conf().NodeName())
@@ -290,7 +248,7 @@ func (svc *Service) epochs(x *rpc.Exchange, _ *rpc.NoHeader) error {
 		ClusterName: c.BrokerClusterName,
 		BrokerName:  c.BrokerName,
 		BrokerID:    id,
-		MaxOffset:   svc.Store.Status().Written,
+		MaxOffset:   svc.lead.Written(),
 		EpochList:   []protocol.EpochEntry{},
 	}
 	// An epoch ends where the next one starts. The newest ends with the log.

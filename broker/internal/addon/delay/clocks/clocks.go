@@ -8,14 +8,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/broker/internal/core/env"
 	"rmq/broker/internal/core/feature"
-	"rmq/broker/internal/core/node"
+	"rmq/broker/internal/core/lead"
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/tables"
 	"rmq/internal/base/clockstep"
 	"rmq/internal/base/run"
 	"rmq/remoting/protocol"
-	"rmq/replication"
 )
 
 const tableName = "clockSteps"
@@ -34,7 +35,9 @@ const (
 // Service is the feature. It comes before those that deliver by time.
 type Service struct {
 	feature.Base
-	*node.Node
+	*env.Env
+	lead   *lead.Lead
+	store  *msgstore.Store
 	tables *tables.Log
 	// OnStep is called on the leader when the log has new steps. Set it before the start.
 	OnStep func()
@@ -45,16 +48,16 @@ type Service struct {
 }
 
 // New makes the feature and registers its table.
-func New(n *node.Node, log *tables.Log) *Service {
+func New(e *env.Env, l *lead.Lead, store *msgstore.Store, log *tables.Log) *Service {
 	log.Register(tables.Spec{
 		Name:       tableName,
 		Queue:      13,
-		Apply:      func(text []byte, _ bool) error { return n.History.Adopt(text) },
-		Reset:      func() { _ = n.History.Adopt([]byte("{}")) }, // that text is valid
+		Apply:      func(text []byte, _ bool) error { return e.History.Adopt(text) },
+		Reset:      func() { _ = e.History.Adopt([]byte("{}")) }, // that text is valid
 		LogOnly:    true,
 		LossEffect: "delays from before a step of the clock may be off by that step",
 	})
-	return &Service{Node: n, tables: log, newLeader: make(chan struct{}, 1)}
+	return &Service{Env: e, lead: l, store: store, tables: log, newLeader: make(chan struct{}, 1)}
 }
 
 // Load implements [feature.Feature].
@@ -67,31 +70,31 @@ func (svc *Service) Run(g *run.Group) {
 	if !svc.History.Measures() {
 		return
 	}
-	node.GoEvery(g, "clock steps", savePeriod, func() {
+	env.GoEvery(g, "clock steps", savePeriod, func() {
 		svc.StoreClock.Now() // its patience counts from when it notices a step
 		if err := svc.Save(); err != nil {
-			svc.StoreTrouble.Log(svc.Log, "cannot save the steps of the clock, trying again", "err", err)
+			svc.store.Trouble.Log(svc.Log, "cannot save the steps of the clock, trying again", "err", err)
 		}
 	})
 	g.Go("leader's clock", svc.followLeader)
 }
 
-// SetMaster implements [feature.Feature]. A leader that hands over still accepts messages, so only Resign ends its history.
-func (svc *Service) SetMaster(master bool) {
-	if master && svc.Role().Role == replication.Leader {
-		svc.History.Lead(svc.Store.Stats().LastStoreTime)
-	}
+// Lead implements [feature.Feature]. A leader that hands over still accepts messages, so its history ends only when it resigns.
+func (svc *Service) Lead(t *lead.Term) {
+	t.Duty(func(on bool) {
+		if on && svc.lead.Role().IsLeader() {
+			svc.History.Lead(svc.store.Stats().LastStoreTime)
+		}
+	})
+	t.OnResign(svc.History.Resign)
 }
 
-// Resign implements [feature.Feature].
-func (svc *Service) Resign(replication.Status) { svc.History.Resign() }
-
 // RoleChanged implements [feature.Feature].
-func (svc *Service) RoleChanged(replication.Status) { run.Wake(svc.newLeader) }
+func (svc *Service) RoleChanged(lead.Role) { run.Wake(svc.newLeader) }
 
 // Save implements [feature.Feature].
 func (svc *Service) Save() error {
-	if !svc.Writes() {
+	if !svc.lead.Writes() {
 		return nil
 	}
 	svc.saving.Lock()
@@ -117,7 +120,7 @@ func (svc *Service) followLeader(ctx context.Context) error {
 		case <-time.After(pause):
 			pause = min(2*pause, comparePeriod)
 		}
-		if st := svc.Role(); st.Role != replication.Follower || svc.Compare(ctx, st.Client) {
+		if st := svc.lead.Role(); !st.IsFollower() || svc.Compare(ctx, st.LeaderAddr) {
 			pause = comparePeriod
 		}
 	}

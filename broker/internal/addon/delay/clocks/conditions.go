@@ -5,7 +5,6 @@ import (
 
 	"rmq/internal/base/steady"
 	"rmq/internal/server/health"
-	"rmq/replication"
 )
 
 // skew is the result of a comparison with the clock of a leader.
@@ -20,12 +19,12 @@ func (svc *Service) Conditions() (all []health.Condition) {
 		all = append(all, health.ClockStepped.New("the wall clock has stepped by %v, which store times ignore for %v",
 			step, steady.Patience))
 	}
-	ahead := time.UnixMilli(svc.Store.Stats().LastStoreTime).Sub(svc.Clock())
+	ahead := time.UnixMilli(svc.store.Stats().LastStoreTime).Sub(svc.Clock())
 	if ahead > time.Minute && !svc.Conf().ResetStoreTime {
 		all = append(all, health.ClockBehindStore.New("store times are %v ahead of the clock", ahead.Round(time.Second)))
 	}
-	st := svc.Role()
-	if s := svc.skew.Load(); s != nil && st.Role == replication.Follower && st.Client == s.leader {
+	st := svc.lead.Role()
+	if s := svc.skew.Load(); s != nil && st.IsFollower() && st.LeaderAddr == s.leader {
 		all = append(all, health.Skew(s.ahead, compareTimeout, "its leader at "+s.leader)...)
 	}
 	return all

@@ -8,13 +8,14 @@ import (
 	"slices"
 
 	"rmq/engine"
+	"rmq/internal/disk/format"
 	"rmq/message"
 )
 
-// An Apache broker keeps its progress in config/timercheck, and sends the same bytes to its slaves
-// (org.apache.rocketmq.store.timer.TimerCheckpoint). Only its progress is read from there. The messages that it had not
+// An Apache broker keeps its progress in config/timercheck, and sends the same bytes to its slaves.
+// Only its progress is read from there. The messages that it had not
 // delivered are still in the timer topic, so its timerwheel and timerlog are not needed.
-const checkpointBytes = 56
+const checkpointBytes = format.TimerCheckBytes
 
 // Checkpoint returns the state as an Apache broker keeps it. Such a broker reads the timer topic from Low on.
 func (s *State) Checkpoint() []byte {
@@ -29,14 +30,12 @@ func (s *State) Checkpoint() []byte {
 
 // parseCheckpoint reads the checkpoint of an Apache broker.
 func parseCheckpoint(b []byte) (s State, err error) {
-	if len(b) < checkpointBytes {
-		return s, errors.New("a timer checkpoint has 56 bytes")
+	next, read, err := format.ParseTimerCheck(b)
+	if err != nil {
+		return s, err
 	}
-
-	// next is the second that the broker would deliver next. A message that is due at a full second belongs to the
-	// second before, see message.TimerOut.
-	next := int64(binary.BigEndian.Uint64(b))
-	s.Read = int64(binary.BigEndian.Uint64(b[16:]))
+	s.Read = read
+	// A message that is due at a full second belongs to the second before, see message.TimerOut.
 	s.First = [2]int64{(next + 1) << 1, 0}
 	s.Log = -1 // its deliveries do not name the records that they were made from
 	s.Apache = next

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/broker/internal/core/msgstore"
 	"rmq/engine"
 	"rmq/internal/base/background"
 	"rmq/internal/base/clockstep"
@@ -597,37 +598,11 @@ func (s *Service) put(
 	moves []*move,
 	ended func(m *move, done bool),
 ) (firstErr error) {
-	done := make(chan struct{}, len(moves))
-	taken := 0
-	for taken < len(moves) && firstErr == nil {
-		// Submit few at once: producers wait for the same lock.
-		var as []*engine.Append
-		end := min(taken+readBatch, len(moves))
-		for _, m := range moves[taken:end] {
-			m.Done = func(*engine.Append) {
-				done <- struct{}{}
-			}
-			as = append(as, &m.Append)
-		}
-
-		n, err := s.o.Store.SubmitFront(ctx, as)
-		taken += n
-		switch {
-		case err == nil:
-		case s.o.Refused(err):
-			// The store will never take this one. End it here, and go on with the next.
-			moves[taken].Err = err
-			done <- struct{}{}
-			taken++
-		default:
-			firstErr = err
-		}
+	as := make([]*engine.Append, len(moves))
+	for i, m := range moves {
+		as[i] = &m.Append
 	}
-
-	// The store ends every append that it has taken, even when it closes.
-	for range taken {
-		<-done
-	}
+	taken, firstErr := msgstore.AppendAll(ctx, s.o.Store, as, s.o.Refused)
 
 	var last *move
 	for i, m := range moves {

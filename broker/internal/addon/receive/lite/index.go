@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/broker/internal/core/names"
 	"rmq/engine"
 	"rmq/internal/base/run"
 	"rmq/internal/base/vfs"
@@ -17,7 +18,7 @@ import (
 
 // Queues of a parent topic.
 const (
-	Queue = 0 // has the messages
+	Queue = names.LiteQueue // has the messages
 )
 
 // Store is the log.

@@ -1,26 +1,16 @@
 package pop
 
-import "slices"
+import (
+	"slices"
 
-// Position is the progress of a group in a queue, without the receipts of its clients.
-type Position struct {
-	Next int64   // the first offset that was never delivered
-	Open []int64 // earlier offsets that are not acknowledged, in order
-}
-
-// Low returns the first offset that is not acknowledged.
-func (p Position) Low() int64 {
-	if len(p.Open) > 0 {
-		return p.Open[0]
-	}
-	return p.Next
-}
+	"rmq/broker/internal/core/clients"
+)
 
 // Position returns the progress of the group.
-func (q *Queue) Position() Position {
+func (q *Queue) Position() clients.Position {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	p := Position{Next: q.next}
+	p := clients.Position{Next: q.next}
 	for i := range q.open {
 		if !q.open[i].done {
 			p.Open = append(p.Open, q.open[i].offset)
@@ -31,7 +21,7 @@ func (q *Queue) Position() Position {
 
 // Place replaces the progress of the group. The open messages of p are due at once, and count as never delivered.
 // Turn must be held.
-func (q *Queue) Place(p Position) {
+func (q *Queue) Place(p clients.Position) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.clear(p.Next)

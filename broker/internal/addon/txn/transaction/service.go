@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/broker/internal/core/msgstore"
+	"rmq/broker/internal/core/names"
 	"rmq/engine"
 	"rmq/internal/base/run"
 	"rmq/internal/base/vfs"
@@ -21,8 +23,8 @@ import (
 
 // The system topics and the system group of transactions.
 const (
-	OpTopic = "RMQ_SYS_TRANS_OP_HALF_TOPIC"
-	Group   = "CID_RMQ_SYS_TRANS"
+	OpTopic = names.TopicTransOp
+	Group   = names.TransactionGroup
 )
 
 // Properties of half messages.
@@ -427,32 +429,11 @@ func mayExist(err error) bool {
 
 // append stores records and waits for them. Those that were not stored have an error.
 func (s *Service) append(ctx context.Context, recs [][]byte) []*engine.Append {
-	var open sync.WaitGroup
-	open.Add(len(recs))
-	all := make([]engine.Append, len(recs))
 	as := make([]*engine.Append, len(recs))
-	done := func(*engine.Append) {
-		open.Done()
-	}
 	for i, rec := range recs {
-		all[i].Record = rec
-		all[i].Done = done
-		as[i] = &all[i]
+		as[i] = &engine.Append{Record: rec}
 	}
-
-	for n := 0; n < len(as); {
-		taken, err := s.o.Store.SubmitFront(ctx, as[n:])
-		n += taken
-		if err != nil {
-			// The store has refused this one, and will not call its Done. Go on with the next.
-			as[n].Err = err
-			open.Done()
-			n++
-		}
-	}
-
-	// The store ends every append that it has taken, even when it closes.
-	open.Wait()
+	_, _ = msgstore.AppendAll(ctx, s.o.Store, as, func(error) bool { return true }) // each append has its error
 	return as
 }
 

@@ -1,7 +1,6 @@
-package produce
+package delay
 
 import (
-	"bytes"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -9,74 +8,14 @@ import (
 	"strings"
 	"time"
 
+	"rmq/broker/internal/core/msgstore"
 	"rmq/broker/internal/core/names"
-	"rmq/broker/internal/core/node"
 	"rmq/broker/internal/core/reject"
 	"rmq/broker/internal/core/rpc"
 	"rmq/internal/base/clockstep"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
-
-// toTimer puts a message with a delivery time into the timer topic, from which the [timer.Service] delivers it. A delay
-// level overrides a delivery time, as in Apache.
-func (svc *Service) toTimer(d *node.Draft) *reject.Error {
-	// A message that is stored again has waited already. The encoder refuses a batch with a delivery time.
-	if !d.Seen.When.Timed || d.Seen.Waited || d.Batch {
-		return nil
-	}
-	if d.Seen.When.Level > 0 {
-		d.Remove(message.PropTimerDelaySec, message.PropTimerDelayMs, message.PropTimerDeliverMs)
-		return nil
-	}
-	c := svc.Conf()
-	if !c.TimerWheel {
-		return reject.New(protocol.ResponseSystemError, "timer message is not supported: timerWheelEnable is false")
-	}
-
-	wait := svc.History.Begin()
-	now := time.UnixMilli(wait.From)
-	due := d.Seen.When.Due(wait.From)
-	switch named := due == d.Seen.When.Due(0); {
-	case d.Wait.After != 0: // a recall has the wait of its message
-	case named:
-		d.Wait = wait.Until(due, d.BornTimestamp)
-	default:
-		d.Wait = wait
-		d.Wait.For = due - wait.From
-	}
-	recalled := d.Properties.Get(message.PropTimerRecall)
-	recall := recalled != nil
-	// Bind a recall to its topic. Otherwise a user who may send to one topic could recall messages of another.
-	if recall && !bytes.HasPrefix(recalled, []byte(d.Topic+"+")) {
-		d.Replace(message.PropTimerRecall, d.Topic+"+"+string(recalled))
-	}
-	if due <= now.UnixMilli() {
-		if recall {
-			return reject.New(protocol.ResponseMessageIllegal,
-				"timer message illegal: the time of the message to recall has come")
-		}
-		return nil
-	}
-	left := time.UnixMilli(due).Sub(now)
-	if left > c.TimerMaxDelay {
-		return reject.New(protocol.ResponseMessageIllegal, fmt.Sprintf(
-			"timer message illegal, the delay time should not be bigger than the max delay %dms: "+
-				"it is %d ms (timerMaxDelaySec)",
-			c.TimerMaxDelay.Milliseconds(), left.Milliseconds()))
-	}
-
-	d.Due = due
-	svc.setWaiting(d,
-		message.PropTimerOut, strconv.FormatInt(message.TimerOut(due), 10),
-		message.PropRealTopic, d.Topic,
-		message.PropRealQueue, strconv.Itoa(int(d.QueueID)),
-	)
-	d.Topic = message.TopicTimer
-	d.QueueID = 0
-	d.V2 = false
-	return nil
-}
 
 // recallHandle identifies a timed message in a request to recall it
 // (org.apache.rocketmq.common.producer.RecallMessageHandle).
@@ -131,7 +70,7 @@ func (svc *Service) recallMessage(x *rpc.Exchange, h *protocol.RecallMessageHead
 	case !c.RecallMessage:
 		return reject.Errorf(protocol.ResponseNoPermission,
 			"recall failed, operation is forbidden: recallMessageEnable is false")
-	case !svc.Leads():
+	case !svc.lead.Leads():
 		return reject.Errorf(protocol.ResponseSlaveNotAvailable,
 			"recall failed, broker service not available: it is not the master")
 	case c.AcceptSendsFrom > 0 && svc.Clock().UnixMilli() < c.AcceptSendsFrom,
@@ -170,7 +109,7 @@ func (svc *Service) recallMessage(x *rpc.Exchange, h *protocol.RecallMessageHead
 
 	// As in Apache, a recall is itself a timed message, due together with the one that it recalls. The timer reads both
 	// and drops both.
-	d := node.Draft{Wait: handle.wait, Message: message.Message{
+	d := msgstore.Draft{Wait: handle.wait, Message: message.Message{
 		Topic:         h.Topic,
 		BornTimestamp: now.UnixMilli(),
 		BornHost:      svc.StoreHost,
@@ -186,12 +125,12 @@ func (svc *Service) recallMessage(x *rpc.Exchange, h *protocol.RecallMessageHead
 	} {
 		d.Properties = message.AppendProperty(d.Properties, f[0], f[1])
 	}
-	d.Seen = node.ScanProps(d.Properties)
+	d.Seen = msgstore.ScanProps(d.Properties)
 
 	no := svc.toTimer(&d)
 	if no == nil {
 		defer svc.mux.StepAside(rpc.FamilySend).Return()
-		no = svc.StoreInternal(&d)
+		no = svc.store.StoreInternal(&d)
 	}
 	if no != nil {
 		return reject.Errorf(no.Code, "recall failed: %s", no.Remark)

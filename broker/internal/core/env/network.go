@@ -1,31 +1,29 @@
-package node
+package env
 
 import (
 	"cmp"
 	"context"
 	"net"
-	"net/netip"
 
-	"rmq/internal/server/reach"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 
 // ListenAt opens a port of this broker.
-func (n *Node) ListenAt(ctx context.Context, addr string) (net.Listener, error) {
-	if n.Env.Listen != nil {
-		return n.Env.Listen(ctx, addr)
+func (e *Env) ListenAt(ctx context.Context, addr string) (net.Listener, error) {
+	if e.Listen != nil {
+		return e.Listen(ctx, addr)
 	}
 	lc := net.ListenConfig{KeepAlive: -1}
 	return lc.Listen(ctx, "tcp", addr)
 }
 
 // Dialer returns the dialer for the client ports of other nodes; nil means TCP.
-func (n *Node) Dialer() remoting.Dialer {
-	if n.Env.Listen == nil {
+func (e *Env) Dialer() remoting.Dialer {
+	if e.Listen == nil {
 		return nil
 	}
-	return &dialer{n.Env.Dial}
+	return &dialer{e.Dial}
 }
 
 // dialer adapts Options.Dial to [remoting.Dialer].
@@ -39,15 +37,15 @@ func (d *dialer) DialContext(ctx context.Context, _, addr string) (net.Conn, err
 }
 
 // AskRoute gets a route from the name servers. It is empty if they have none.
-func (n *Node) AskRoute(ctx context.Context, topic string) (route protocol.TopicRouteData, err error) {
+func (e *Env) AskRoute(ctx context.Context, topic string) (route protocol.TopicRouteData, err error) {
 	yes := true
 	req := protocol.NewRequest(protocol.RequestGetRouteInfoByTopic)
 	protocol.EncodeExt(req, protocol.GetRouteInfoHeader{
 		Topic:                  topic,
 		AcceptStandardJSONOnly: &yes,
 	})
-	for _, addr := range n.Conf().NamesrvAddr {
-		resp, failure := n.Peers.Call(ctx, addr, req.Clone())
+	for _, addr := range e.Conf().NamesrvAddr {
+		resp, failure := e.Peers.Call(ctx, addr, req.Clone())
 		switch {
 		case failure != nil:
 			err = cmp.Or(err, failure)
@@ -61,21 +59,4 @@ func (n *Node) AskRoute(ctx context.Context, topic string) (route protocol.Topic
 		return route, err
 	}
 	return route, err
-}
-
-// AdmitHost returns an error unless an address is served without a user or the node secret. This node's leader is, and so are
-// the members of its raft group.
-func (n *Node) AdmitHost(from netip.Addr) error {
-	if !from.IsValid() {
-		return nil
-	}
-	var nodes []string
-	if n.Serving.Load() && !reach.IsPrivate(from) {
-		st := n.Store.Status()
-		if !st.Mode.Properties().HasMembers() {
-			st.Peers = nil // a slave was admitted when it attached, and may not be now
-		}
-		nodes = ClientAddrs(&st)
-	}
-	return n.Conf().Audience(nodes...).Check(from)
 }

@@ -1,10 +1,13 @@
-package node
+package msgstore
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"time"
 
 	"rmq/engine"
+	"rmq/internal/disk/format"
 )
 
 // AbsentBucket is a bucket that the log names and this node does not use: it lacks the keys, or tieredStorageLevel is
@@ -20,25 +23,25 @@ type AbsentBucket struct {
 }
 
 // absentAt returns an error if an absent bucket may have an offset that the store lacks.
-func (n *Node) absentAt(topic string, queue int32, offset int64) error {
-	if b := n.Absent.Load(); b != nil && offset >= b.First(topic, queue) && offset < b.End(topic, queue) {
+func (s *Store) absentAt(topic string, queue int32, offset int64) error {
+	if b := s.Absent.Load(); b != nil && offset >= b.First(topic, queue) && offset < b.End(topic, queue) {
 		return b.Err
 	}
 	return nil
 }
 
 // QueueRange is that of the store, extended to an absent bucket. Only the messages before this low are proven gone.
-func (n *Node) QueueRange(topic string, queue int32) (low, high int64, ok bool) {
-	low, high, ok = n.Store.QueueRange(topic, queue)
-	if b := n.Absent.Load(); b != nil {
+func (s *Store) QueueRange(topic string, queue int32) (low, high int64, ok bool) {
+	low, high, ok = s.Backend.QueueRange(topic, queue)
+	if b := s.Absent.Load(); b != nil {
 		low = min(low, b.First(topic, queue))
 	}
 	return low, high, ok
 }
 
 // belowStore corrects the result of a read that has ended with [engine.ReadOffsetTooSmall].
-func (n *Node) belowStore(r *engine.ReadResult, q *engine.ReadQuery) error {
-	if b := n.Absent.Load(); b != nil && q.Offset < b.End(q.Topic, q.QueueID) {
+func (s *Store) belowStore(r *engine.ReadResult, q *engine.ReadQuery) error {
+	if b := s.Absent.Load(); b != nil && q.Offset < b.End(q.Topic, q.QueueID) {
 		r.MinOffset = min(r.MinOffset, b.First(q.Topic, q.QueueID))
 		r.NextOffset = max(r.MinOffset, q.Offset)
 		if q.Offset >= r.MinOffset {
@@ -49,14 +52,32 @@ func (n *Node) belowStore(r *engine.ReadResult, q *engine.ReadQuery) error {
 }
 
 // absentSince returns an error if an absent bucket may have messages of a queue that were stored at millis or later.
-func (n *Node) absentSince(topic string, queue int32, millis int64) error {
-	low, _, _ := n.Store.QueueRange(topic, queue)
-	b := n.Absent.Load()
+func (s *Store) absentSince(topic string, queue int32, millis int64) error {
+	low, _, _ := s.Backend.QueueRange(topic, queue)
+	b := s.Absent.Load()
 	if b == nil || b.First(topic, queue) >= low || millis > b.Newest {
 		return nil
 	}
-	if earliest := n.Earliest(); millis < earliest {
+	if earliest := s.Earliest(); millis < earliest {
 		return fmt.Errorf("the disk has the messages from %s on: %w", time.UnixMilli(earliest).Format(time.RFC3339Nano), b.Err)
 	}
 	return nil
+}
+
+// Entries is that of the backend, but fails for the offsets of an absent bucket.
+func (s *Store) Entries(topic string, queue int32, from int64, limit int) ([]format.CQEntry, error) {
+	entries, err := s.Backend.Entries(topic, queue, from, limit)
+	if errors.Is(err, engine.ErrOffsetTooSmall) {
+		err = cmp.Or(s.absentAt(topic, queue, from), err)
+	}
+	return entries, err
+}
+
+// Lookup is that of the backend, but fails for the positions of an absent bucket.
+func (s *Store) Lookup(pos int64) (*engine.ReadResult, error) {
+	r, err := s.Backend.Lookup(pos)
+	if b := s.Absent.Load(); b != nil && pos >= b.From && pos < b.To && errors.Is(err, engine.ErrOffsetTooSmall) {
+		err = b.Err
+	}
+	return r, err
 }

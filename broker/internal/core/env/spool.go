@@ -1,4 +1,4 @@
-package node
+package env
 
 import (
 	"errors"
@@ -16,14 +16,14 @@ const (
 	spoolsToDisk = 100
 )
 
-func (n *Node) spool(name string) *memory.Spool {
-	return memory.NewSpool(func() (memory.File, int64, error) { return n.createSpool(name) })
+func (e *Env) spool(name string) *memory.Spool {
+	return memory.NewSpool(func() (memory.File, int64, error) { return e.createSpool(name) })
 }
 
 // createSpool makes the file for the bytes of slow clients. It is in the store, because a temporary directory may be in memory.
-func (n *Node) createSpool(name string) (_ memory.File, room int64, err error) {
-	fs := n.Env.FS
-	dir := n.Conf().StoreDir()
+func (e *Env) createSpool(name string) (_ memory.File, room int64, err error) {
+	fs := e.FS
+	dir := e.Conf().StoreDir()
 	disk, err := fs.Usage(dir)
 	if err != nil {
 		return nil, 0, err
@@ -34,7 +34,7 @@ func (n *Node) createSpool(name string) (_ memory.File, room int64, err error) {
 	if err != nil {
 		return nil, 0, err
 	}
-	s := &spoolFile{File: f, maxDirty: n.Memory.Limit.Of(memory.Spooled) / 2}
+	s := &spoolFile{File: f, maxDirty: e.Memory.Limit.Of(memory.Spooled) / 2}
 	if fs.Remove(name) != nil {
 		s.remove = func() error { return fs.Remove(name) }
 	}

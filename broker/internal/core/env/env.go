@@ -1,4 +1,5 @@
-package node
+// Package env is what a broker has of its process and its machine: configuration, logger, clocks, memory and connections.
+package env
 
 import (
 	"cmp"
@@ -25,8 +26,8 @@ import (
 	"rmq/internal/wire/remoting"
 )
 
-// Environment is what a program that embeds a broker, or a test, puts in place of the machine's. See [broker.Options].
-type Environment struct {
+// Machine is what a test puts in place of the real one. See [broker.Options].
+type Machine struct {
 	FS           vfs.FS
 	Dial         func(ctx context.Context, addr string) (net.Conn, error)
 	Listen       func(ctx context.Context, addr string) (net.Listener, error)
@@ -36,10 +37,10 @@ type Environment struct {
 	MemoryLimit  int64
 }
 
-// Node has what all features of a broker share: the configuration, the role, and the log to read and append to. Its
-// fields are set before the first feature loads. Safe for concurrent use from then on.
-type Node struct {
-	Env        Environment
+// Env is the environment of a broker's features. Its fields are set before the first feature loads. Safe for concurrent use
+// from then on.
+type Env struct {
+	Machine
 	Settings   atomic.Pointer[conf.Settings]
 	Log        *slog.Logger
 	Clock      func() time.Time
@@ -51,36 +52,18 @@ type Node struct {
 	Memory     *memory.Budget
 	Stats      *stats.BrokerStats
 	Times      *sendtime.Recorder
+	Tasks      *run.Group // owns the goroutines that run until the store closes
 
-	Store Store
-	Tier  Tier // nil without a bucket
-	Can   abilities
-	// TakesBatches is set if Store passes each append to its engine before SubmitFront returns, and reads no records.
-	TakesBatches bool
-	Tasks        *run.Group // owns the goroutines that run until the store closes
-
-	Peers    *remoting.Client // calls other brokers
-	Leader   *remoting.Client // calls the leader for a client, and gives up early
-	InRoutes atomic.Bool      // name servers list this follower in routes, under a name of its own
+	Peers  *remoting.Client // calls other brokers
+	Leader *remoting.Client // calls the leader for a client, and gives up early
 
 	Loaded   chan struct{} // closed when all features have loaded
 	Serving  atomic.Bool   // started, and not stopping
 	Draining atomic.Bool   // it is about to stop, and waits for its clients to move
-
-	Damage       damage
-	StoreTrouble Trouble
-	// Unreached is set while the log says that it has a bucket, and this node has none. It matches [engine.ErrRepairing].
-	Unreached atomic.Pointer[error]
-	Absent    atomic.Pointer[AbsentBucket] // set with Unreached, and also while the bucket is switched off
-	Poison    atomic.Pointer[error]        // the first fatal error of the store
-	Failed    chan struct{}                // receives once, when poison is set
-
-	roles  roles
-	oldest atomic.Pointer[oldest]
 }
 
-// New returns a node without a configuration and a store.
-func New(o Environment, log *slog.Logger, clock func() time.Time) *Node {
+// New returns an environment without a configuration.
+func New(o Machine, log *slog.Logger, clock func() time.Time) *Env {
 	if clock == nil {
 		clock = time.Now
 	}
@@ -88,8 +71,8 @@ func New(o Environment, log *slog.Logger, clock func() time.Time) *Node {
 	if o.Rebooted {
 		boot = ""
 	}
-	n := &Node{
-		Env:        o,
+	e := &Env{
+		Machine:    o,
 		Log:        log,
 		Clock:      clock,
 		History:    clockstep.New(clock, boot, log),
@@ -97,23 +80,21 @@ func New(o Environment, log *slog.Logger, clock func() time.Time) *Node {
 		HostMemory: hostMemory(o.MemoryLimit),
 		Times:      sendtime.New(),
 		Loaded:     make(chan struct{}),
-		Failed:     make(chan struct{}, 1),
-		roles:      roles{kick: make(chan struct{}, 1)},
 	}
-	n.Memory = memory.NewBudget(memory.Limit(o.MemoryLimit), n.spool("spool-in"), n.spool("spool-out"))
-	return n
+	e.Memory = memory.NewBudget(memory.Limit(o.MemoryLimit), e.spool("spool-in"), e.spool("spool-out"))
+	return e
 }
 
-// Configure gives the node its first settings. It resolves its address and reads its certificates.
-func (n *Node) Configure(s *conf.Settings) error {
-	n.Settings.Store(s)
+// Configure sets the first settings. It resolves the broker's address and reads its certificates.
+func (e *Env) Configure(s *conf.Settings) error {
+	e.Settings.Store(s)
 	c := s.Get()
 	ip, err := ResolveIP(c.BrokerIP1)
 	if err != nil {
 		return err
 	}
-	n.StoreHost = netip.AddrPortFrom(ip, uint16(c.ListenPort))
-	n.TLS, err = c.ReadTLS(n.Log)
+	e.StoreHost = netip.AddrPortFrom(ip, uint16(c.ListenPort))
+	e.TLS, err = c.ReadTLS(e.Log)
 	return err
 }
 
@@ -124,45 +105,35 @@ const RegisterWait = time.Second
 const LeaderDial = 500 * time.Millisecond
 
 // Begin makes what a running node needs before its store opens. After an error the caller still calls end.
-func (n *Node) Begin(ctx context.Context) (err error) {
+func (e *Env) Begin(ctx context.Context) (err error) {
 	ctx = context.WithoutCancel(ctx)
-	n.Tasks = run.New(ctx, "broker")
-	n.Stats = stats.New(n.Clock)
+	e.Tasks = run.New(ctx, "broker")
+	e.Stats = stats.New(e.Clock)
 
 	o := remoting.ClientOptions{
 		Name:        "broker-peers",
-		Dialer:      n.Dialer(),
-		TLS:         n.TLS.Client,
-		Credentials: n.Conf().Node(),
-		Logger:      n.Log,
+		Dialer:      e.Dialer(),
+		TLS:         e.TLS.Client,
+		Credentials: e.Conf().Node(),
+		Logger:      e.Log,
 	}
-	if n.Peers, err = remoting.NewClient(ctx, o); err != nil {
+	if e.Peers, err = remoting.NewClient(ctx, o); err != nil {
 		return err
 	}
 	o.Name = "forward"
 	o.DialTimeout = LeaderDial
-	n.Leader, err = remoting.NewClient(ctx, o)
+	e.Leader, err = remoting.NewClient(ctx, o)
 	return err
 }
 
-// End closes the store, and then the connections to other brokers, through which it repairs itself.
-func (n *Node) End() (err error) {
-	if n.Store != nil {
-		err = n.Store.Close()
-	}
-	for _, c := range []*remoting.Client{n.Peers, n.Leader} {
+// End closes the connections to other brokers. The store repairs itself through them, so it closes first.
+func (e *Env) End() (err error) {
+	for _, c := range []*remoting.Client{e.Peers, e.Leader} {
 		if c != nil {
 			err = errors.Join(err, c.Close())
 		}
 	}
 	return err
-}
-
-// Fail records a fatal error of the store. Only the first one counts.
-func (n *Node) Fail(err error) {
-	if n.Poison.CompareAndSwap(nil, &err) {
-		n.Failed <- struct{}{}
-	}
 }
 
 // GoEvery runs f once a period in g.
@@ -174,8 +145,8 @@ func GoEvery(g *run.Group, name string, period time.Duration, f func()) {
 }
 
 // Conf returns the current configuration. A change does not affect what Start has built from earlier values.
-func (n *Node) Conf() *conf.Config {
-	return n.Settings.Load().Get()
+func (e *Env) Conf() *conf.Config {
+	return e.Settings.Load().Get()
 }
 
 // SendLimits bound the time until the answer to a send.
@@ -185,14 +156,14 @@ type SendLimits struct {
 }
 
 // SendLimits returns how long a send may wait for the disk and for replicas.
-func (n *Node) SendLimits() SendLimits {
-	c := n.Conf()
+func (e *Env) SendLimits() SendLimits {
+	c := e.Conf()
 	return SendLimits{Disk: c.SyncFlushTimeout, Replica: c.SlaveTimeout}
 }
 
 // AppendWait returns the time for which the broker waits until a message of its own is stored.
-func (n *Node) AppendWait() time.Duration {
-	l := n.SendLimits()
+func (e *Env) AppendWait() time.Duration {
+	l := e.SendLimits()
 	return max(l.Disk, l.Replica)
 }
 
@@ -225,14 +196,14 @@ func Every(ctx context.Context, period time.Duration, f func()) {
 }
 
 // Advertised returns the address at which clients reach the broker.
-func (n *Node) Advertised() string {
-	c := n.Conf()
+func (e *Env) Advertised() string {
+	c := e.Conf()
 	return c.Address(c.BrokerIP1, c.ListenPort)
 }
 
 // EngineOptions returns the configured options of the store, under the memory limit.
-func (n *Node) EngineOptions() engine.Options {
-	limited := *n.Conf()
-	limited.MemoryLimit = config.Size(n.Memory.Limit)
+func (e *Env) EngineOptions() engine.Options {
+	limited := *e.Conf()
+	limited.MemoryLimit = config.Size(e.Memory.Limit)
 	return limited.EngineOptions()
 }

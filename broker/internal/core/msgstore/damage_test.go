@@ -1,4 +1,4 @@
-package node
+package msgstore
 
 import (
 	"log/slog"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/broker/internal/core/env"
 	"rmq/engine"
 	"rmq/internal/base/vfs"
 )
@@ -15,7 +16,7 @@ import (
 // Proves that I/O errors make no reader skip a message, however long they last.
 func TestIOErrorsSkipNoMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &Node{Log: slog.New(slog.DiscardHandler)}
+		n := New(&env.Env{Log: slog.New(slog.DiscardHandler)}, nil)
 		for range 100 {
 			require.False(t, n.passOver(&engine.ReadQuery{Topic: "T"}, 0, 1, vfs.ErrIO))
 			time.Sleep(10 * time.Second)
@@ -26,7 +27,7 @@ func TestIOErrorsSkipNoMessage(t *testing.T) {
 
 // Proves that lost messages are counted once, wherever readers enter their range.
 func TestLostRangeIsCountedOnce(t *testing.T) {
-	n := &Node{Log: slog.New(slog.DiscardHandler)}
+	n := New(&env.Env{Log: slog.New(slog.DiscardHandler)}, nil)
 	for _, offset := range []int64{500, 700, 100, 101, 500} {
 		require.True(t, n.passOver(&engine.ReadQuery{Topic: "T", Offset: offset}, offset*200, 1000-offset, &engine.CorruptionError{}))
 	}

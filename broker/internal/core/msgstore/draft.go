@@ -1,4 +1,4 @@
-package node
+package msgstore
 
 import (
 	"rmq/broker/internal/core/names"
@@ -13,8 +13,9 @@ type Draft struct {
 	Batch bool           // Body is a batch of messages, Properties are those that the broker adds to each
 	Seen  Props          // found in the header of the request
 	Half  string         // the real topic of a half message; "" for other messages
-	Due   int64          // when a timed message is to arrive, ms
 	Wait  clockstep.Wait // of a timed or delayed message
+
+	RecallHandle []byte // for the sender of a timed message
 }
 
 // Props has the properties of a message that matter to a broker.
@@ -72,8 +73,8 @@ func (d *Draft) Remove(names ...string) {
 
 // CountBack counts a message that was taken back, under the topic that it was first sent to. A dead letter counts as
 // sent back too, because Apache's exporter shows nothing else of a group without retries.
-func (n *Node) CountBack(group string, d *Draft, dead bool) {
-	stats := n.Stats.Group([]byte(group), d.Properties.Get(names.PropRetryTopic))
+func (s *Store) CountBack(group string, d *Draft, dead bool) {
+	stats := s.env.Stats.Group([]byte(group), d.Properties.Get(names.PropRetryTopic))
 	stats.SendBack.Add(1, int64(len(d.Body)))
 	if dead {
 		stats.DLQ.Add(1, int64(len(d.Body)))

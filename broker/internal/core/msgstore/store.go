@@ -1,4 +1,4 @@
-package node
+package msgstore
 
 import (
 	"context"
@@ -7,16 +7,18 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/broker/internal/core/env"
+	"rmq/broker/internal/core/lead"
 	"rmq/broker/internal/core/reject"
 	"rmq/engine"
 	"rmq/internal/disk/format"
+	"rmq/message"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
 
-// Store is the storage of a broker: the reads of an [engine.Store], and appends that keep the
-// promise of a [replication.Mode]. The broker treats all modes alike.
-type Store interface {
+// Backend is a replicated log with the reads of its [engine.Store]. Every replication mode has one.
+type Backend interface {
 	replication.Log
 
 	Read(r *engine.ReadResult, q *engine.ReadQuery) error
@@ -41,9 +43,59 @@ type Store interface {
 	WaitDispatchedPos(ctx context.Context, pos int64) error
 	Stats() engine.Stats
 	Options() engine.Options
+
+	Scan(ctx context.Context, pos int64, f func(pos int64, rec *message.Record) bool) (int64, error)
+	Flush(ctx context.Context) error
+	Hold(pos int64) *engine.Hold
+	Tune(engine.Options) error
+	RetentionTime() time.Time
+	Appended() int64
+	Recovery() engine.RecoveryReport
+	Refusal() error
+
+	End() engine.LogPoint
+	QueuesOf(topic string) (next map[int32]int64, hasMessages bool)
+	RemoveBefore(points map[string]engine.LogPoint) (changed []string, err error)
+	RemoveTopics(topics []string) error
+
+	Scrub(acceptLoss bool) error
+	ScrubStatus() engine.ScrubStatus
+	Unrepaired() (engine.Corruption, bool)
 }
 
-var _ Store = (*replication.Plain)(nil)
+// Store is the log as the features of a broker use it (org.apache.rocketmq.store.MessageStore). Read, Entries, Lookup and
+// QueueRange tell what is gone from what cannot be reached now; those of the Backend have only what can be read.
+// Its fields are set before the first feature loads. Safe for concurrent use from then on.
+type Store struct {
+	Backend
+	Tier Tier // nil without a bucket
+	// TakesBatches is set if Backend passes each append to its engine before SubmitFront returns, and reads no records.
+	TakesBatches bool
+
+	Damage  damage
+	Trouble Trouble
+	// Unreached is set while the log says that it has a bucket, and this node has none. It matches [engine.ErrRepairing].
+	Unreached atomic.Pointer[error]
+	Absent    atomic.Pointer[AbsentBucket] // set with Unreached, and also while the bucket is switched off
+	Poison    atomic.Pointer[error]        // the first fatal error
+	Failed    chan struct{}                // receives once, when Poison is set
+
+	env    *env.Env
+	lead   *lead.Lead
+	oldest atomic.Pointer[oldest]
+}
+
+// New returns a store without a backend.
+func New(e *env.Env, l *lead.Lead) *Store {
+	return &Store{env: e, lead: l, Failed: make(chan struct{}, 1)}
+}
+
+// Fail records a fatal error. Only the first one counts.
+func (s *Store) Fail(err error) {
+	if s.Poison.CompareAndSwap(nil, &err) {
+		s.Failed <- struct{}{}
+	}
+}
 
 // Trouble logs a failure that may affect every request, once a second.
 type Trouble struct {
@@ -66,26 +118,15 @@ func (t *Trouble) Log(l *slog.Logger, msg string, args ...any) {
 }
 
 // Standstill returns an error while the disk of the store does not answer.
-func (n *Node) Standstill() error {
-	if still, ok := errors.AsType[*engine.StandstillError](n.Can.State.Refusal()); ok {
+func (s *Store) Standstill() error {
+	if still, ok := errors.AsType[*engine.StandstillError](s.Refusal()); ok {
 		return still
 	}
 	return nil
 }
 
-// InPair reports whether this node is a master or a slave, with or without a partner.
-func (n *Node) InPair() bool {
-	return n.Can.Promoter != nil && n.Can.Roles != nil
-}
-
-// MayTruncate reports whether a master must expect to lose the records that it has not acknowledged: it has a successor,
-// or may get one at any moment. Their senders must not get codes 10 to 12, which clients count as stored.
-func (n *Node) MayTruncate() bool {
-	return n.InPair() && (n.Mode().FailsOver() || n.Can.Roles.Role() != replication.Leader)
-}
-
 // RefusalOf returns the answer for an error of the store. taken reports whether the record got an offset.
-func (n *Node) RefusalOf(err error, taken bool) *reject.Error {
+func (s *Store) RefusalOf(err error, taken bool) *reject.Error {
 	if other, ok := errors.AsType[*replication.NotLeaderError](err); ok {
 		return reject.NotLeader(other) // nothing was stored
 	}
@@ -93,9 +134,9 @@ func (n *Node) RefusalOf(err error, taken bool) *reject.Error {
 		// After losing the lead, a node cannot know whether its last records stay. Code 14 makes clients try again,
 		// while 10 would count as stored. Take the role from the store, because the log fails the waiting appends
 		// before it reports the change.
-		if n.Mode().FailsOver() && !n.InPair() {
-			if st := n.Store.Status(); st.Role != replication.Leader {
-				client := st.Client
+		if s.lead.Mode().FailsOver() && !s.lead.InPair() {
+			if st := s.lead.LogRole(); !st.IsLeader() {
+				client := st.LeaderAddr
 				if st.Leader == st.ID {
 					client = "" // the last known leader is this node, which may lead again
 				}
@@ -111,9 +152,9 @@ func (n *Node) RefusalOf(err error, taken bool) *reject.Error {
 
 	code, remark, known := reject.StoreCode(err)
 	if !known {
-		n.StoreTrouble.Log(n.Log, "store", "err", err)
+		s.Trouble.Log(s.env.Log, "store", "err", err)
 	}
-	if code.Stored() && n.MayTruncate() {
+	if code.Stored() && s.lead.MayTruncate() {
 		code = protocol.ResponseServiceNotAvailable
 	}
 	if taken {

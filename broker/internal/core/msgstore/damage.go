@@ -1,4 +1,4 @@
-package node
+package msgstore
 
 import (
 	"cmp"
@@ -14,7 +14,6 @@ import (
 	"rmq/internal/base/vfs"
 	"rmq/internal/disk/evidence"
 	"rmq/message"
-	"rmq/replication"
 )
 
 // DiskPatience is the wait before a record of the metadata that gives an I/O error is skipped, because a broker cannot
@@ -95,18 +94,18 @@ func (d *damage) WaitsForDisk() bool {
 
 // Read wraps the store's Read for readers that must not stop at a damaged record forever. The store has repaired
 // what it can, so read skips the record. While the store waits for a replica, read fails with [engine.ErrRepairing].
-func (n *Node) Read(r *engine.ReadResult, q *engine.ReadQuery) error {
-	err := n.Store.Read(r, q)
+func (s *Store) Read(r *engine.ReadResult, q *engine.ReadQuery) error {
+	err := s.Backend.Read(r, q)
 	if err == nil && r.Status == engine.ReadOffsetTooSmall {
-		return n.belowStore(r, q)
+		return s.belowStore(r, q)
 	}
-	if err == nil || !n.damagesRecord(err) {
+	if err == nil || !s.damagesRecord(err) {
 		return err
 	}
 	if r.Count() > 0 {
 		return nil // the next read begins at the damaged record
 	}
-	entries, entryErr := n.Store.Entries(q.Topic, q.QueueID, r.NextOffset, 1)
+	entries, entryErr := s.Backend.Entries(q.Topic, q.QueueID, r.NextOffset, 1)
 	if entryErr != nil || len(entries) == 0 {
 		return err
 	}
@@ -118,10 +117,10 @@ func (n *Node) Read(r *engine.ReadResult, q *engine.ReadQuery) error {
 	one.MaxScan = 1
 	readOne := func() error {
 		r.Release()
-		return n.Store.Read(r, &one)
+		return s.Backend.Read(r, &one)
 	}
 	err = readOne()
-	if err == nil || !n.damagesRecord(err) {
+	if err == nil || !s.damagesRecord(err) {
 		return err
 	}
 
@@ -129,7 +128,7 @@ func (n *Node) Read(r *engine.ReadResult, q *engine.ReadQuery) error {
 	if run, ok := errors.AsType[*engine.UnreadableError](err); ok {
 		next = max(next, run.Next)
 	}
-	if !n.passOver(&one, entries[0].Offset, next-one.Offset, err) {
+	if !s.passOver(&one, entries[0].Offset, next-one.Offset, err) {
 		return err
 	}
 
@@ -145,12 +144,12 @@ func (n *Node) Read(r *engine.ReadResult, q *engine.ReadQuery) error {
 }
 
 // damagesRecord reports whether err is about a record of the log. Damage to a queue leaves the records sound.
-func (n *Node) damagesRecord(err error) bool {
+func (s *Store) damagesRecord(err error) bool {
 	if errors.Is(err, engine.ErrRepairing) {
 		return false
 	}
 	if corrupt, ok := errors.AsType[*engine.CorruptionError](err); ok {
-		dir := path.Clean(n.Store.Options().CommitLogDir)
+		dir := path.Clean(s.Options().CommitLogDir)
 		return path.Clean(corrupt.Path) == dir || path.Dir(corrupt.Path) == dir
 	}
 	return errors.Is(err, vfs.ErrIO)
@@ -158,16 +157,16 @@ func (n *Node) damagesRecord(err error) bool {
 
 // passOver decides whether a reader skips count records, from the first of q on, which is at pos. It counts and logs
 // them once.
-func (n *Node) passOver(q *engine.ReadQuery, pos, count int64, err error) bool {
-	d := &n.Damage
+func (s *Store) passOver(q *engine.ReadQuery, pos, count int64, err error) bool {
+	d := &s.Damage
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	now := time.Now()
 	u := d.at(pos, now)
-	if errors.Is(err, vfs.ErrIO) && !n.outwaited(q.Topic, now.Sub(u.since)) {
+	if errors.Is(err, vfs.ErrIO) && !s.outwaited(q.Topic, now.Sub(u.since)) {
 		d.waited = now
 		if d.complain.Due("disk") {
-			n.Log.Error(DiskFails, "topic", q.Topic, "queue", q.QueueID, "offset", q.Offset, "err", err)
+			s.env.Log.Error(DiskFails, "topic", q.Topic, "queue", q.QueueID, "offset", q.Offset, "err", err)
 		}
 		return false
 	}
@@ -177,10 +176,10 @@ func (n *Node) passOver(q *engine.ReadQuery, pos, count int64, err error) bool {
 
 	// Log the first 100 records, then at most one a second.
 	total := d.Passed.Add(count)
-	evidence.SkipRecord.Record(n.Log, count) // scripts read the fields below in their order
+	evidence.SkipRecord.Record(s.env.Log, count) // scripts read the fields below in their order
 	if len(d.seen) <= 100 || now.Sub(d.logged) >= time.Second {
 		d.logged = now
-		n.Log.Error("corruption: a stored message is damaged and no other node has it: consumers resume after it. "+
+		s.env.Log.Error("corruption: a stored message is damaged and no other node has it: consumers resume after it. "+
 			"If you have a copy of the file, put it back while the broker is stopped, "+
 			"and read the message again with mqadmin resetOffsetByTime -q QUEUE -o OFFSET",
 			"topic", q.Topic, "queue", q.QueueID, "offset", q.Offset, "count", count,
@@ -190,39 +189,26 @@ func (n *Node) passOver(q *engine.ReadQuery, pos, count int64, err error) bool {
 }
 
 // outwaited reports whether readers skip a record that has given I/O errors for so long. Such an error proves no loss.
-func (n *Node) outwaited(topic string, waited time.Duration) bool {
-	skips := n.Env.DiskPatience > 0 || topic == message.TopicTables
-	return skips && waited >= cmp.Or(n.Env.DiskPatience, DiskPatience)
+func (s *Store) outwaited(topic string, waited time.Duration) bool {
+	skips := s.env.DiskPatience > 0 || topic == message.TopicTables
+	return skips && waited >= cmp.Or(s.env.DiskPatience, DiskPatience)
 }
 
 // Undeliverable reports count delayed or timed messages from offset on that can never be stored in their topics.
-func (n *Node) Undeliverable(topic string, queue int, offset, count int64, err error) {
-	n.Damage.Passed.Add(count)
-	evidence.DropWaiting.Record(n.Log, count).Error("a delayed message cannot be delivered, the ones after it are",
+func (s *Store) Undeliverable(topic string, queue int, offset, count int64, err error) {
+	s.Damage.Passed.Add(count)
+	evidence.DropWaiting.Record(s.env.Log, count).Error("a delayed message cannot be delivered, the ones after it are",
 		"topic", topic, "queue", queue, "offset", offset, "err", err)
 }
 
 // Missed reports that a consumer group passes over count messages from offset on, which are proven gone.
-func (n *Node) Missed(act evidence.Act, group, topic string, queue int32, offset, count int64) {
+func (s *Store) Missed(act evidence.Act, group, topic string, queue int32, offset, count int64) {
 	if count <= 0 {
 		return
 	}
-	log := act.Record(n.Log, count)
-	if n.Damage.complain.Due(group + "@" + topic) {
+	log := act.Record(s.env.Log, count)
+	if s.Damage.complain.Due(group + "@" + topic) {
 		log.Warn("a consumer group has lost unconsumed messages", "group", group, "topic", topic, "queue", queue, "offset", offset,
 			"why", "retention has removed them, or they were given up")
 	}
-}
-
-// ClientAddrs returns the client addresses of the leader and the peers in st.
-func ClientAddrs(st *replication.Status) (addrs []string) {
-	if st.Role != replication.Leader && st.Client != "" {
-		addrs = append(addrs, st.Client)
-	}
-	for _, p := range st.Peers {
-		if p.Client != "" {
-			addrs = append(addrs, p.Client)
-		}
-	}
-	return addrs
 }

@@ -1,4 +1,4 @@
-package produce
+package txn
 
 import (
 	"github.com/prometheus/client_golang/prometheus"
@@ -19,8 +19,8 @@ var (
 		"topic")
 )
 
-// collectTransactions emits the open and the ended transactions of each topic.
-func (svc *Service) collectTransactions(m metrics.Scrape) {
+// Collect emits the open and the ended transactions of each topic.
+func (svc *Service) Collect(m metrics.Scrape) {
 	for topic, c := range svc.Transact.Counts() {
 		m.Gauge(descHalf, float64(c.Half), topic)
 		m.Counter(descCommitted, c.Committed, topic)

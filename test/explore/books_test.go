@@ -65,6 +65,7 @@ type books struct {
 	promotions int       // that have succeeded
 	harmed     bool      // an event has harmed the links of the leader
 	serving    int64     // the epoch of the leader that the consumer has; 0: none
+	planned    int64     // the last epoch that an event has ended on purpose
 	led        time.Time // when a leader with sound links was last met
 }
 

@@ -53,7 +53,10 @@ var all = []event{
 		return nil
 	}},
 	{"administer", noLeader, (*world).administer},
-	{"stop leader", noLeader, func(w *world) error { return w.leader().stop() }},
+	{"stop leader", noLeader, func(w *world) error {
+		w.books.planHandOver(w.leader())
+		return w.leader().stop()
+	}},
 	{"kill leader", noLeader, func(w *world) error {
 		w.books.shock(time.Now(), progressPeriod)
 		w.leader().kill()
@@ -167,6 +170,8 @@ func nothingToStart(w *world) string {
 		return "all nodes run"
 	case w.nextToStart().logHit && (w.cutOff != nil || w.narrow != nil || w.apart):
 		return "a start would wait for a replica that is cut off"
+	case w.nextToStart().logHit && w.bucket.away.Load():
+		return "a start would wait for the bucket"
 	}
 	return ""
 }

@@ -229,7 +229,8 @@ func (b *books) again(e *entry, came time.Time) bool {
 }
 
 // watchFailover adds a shock when the clients of a pair lose their master after an event has harmed its links. Slow disks delay
-// that beyond what the event can expect. A raft group can lose further leaders for as long as a member has narrow links.
+// that beyond what the event can expect. A raft group can lose a leader at any time while links are narrow or all disks are slow.
+// A planned hand-over must repeat nothing even then.
 func (b *books) watchFailover(leader *machine) {
 	var epoch int64
 	if leader != nil {
@@ -237,11 +238,21 @@ func (b *books) watchFailover(leader *machine) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	harmed := b.w.set.topology == failover && b.harmed || b.w.set.topology == raft && b.w.narrow != nil
+	allSlow := !slices.ContainsFunc(b.w.nodes, func(m *machine) bool { return m.syncTime == 0 })
+	unsteady := b.w.set.topology == raft && (b.w.narrow != nil || allSlow) && b.serving != b.planned
+	harmed := b.w.set.topology == failover && b.harmed || unsteady
 	if harmed && b.serving != 0 && epoch != b.serving {
 		b.shocks = append(b.shocks, shock{time.Now(), progressPeriod})
 	}
 	b.serving = epoch
+}
+
+// planHandOver notes that an event ends the epoch of a leader on purpose.
+func (b *books) planHandOver(leader *machine) {
+	epoch := leader.Status().Epoch
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.planned = epoch
 }
 
 // returnTime is a little less than the manual's, which begins with the takeover.

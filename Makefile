@@ -81,8 +81,8 @@ bench-quick: build ## measure flush × replication in under 90 s, and write repo
 # What make test runs on other systems. The remaining tests use /proc, namespaces or GNU tools, or for Windows the paths,
 # errors and mappings of Unix.
 PACKAGES_windows = ./internal/wire/acl ./internal/wire/filter ./message ./internal/disk/format ./engine/internal/logmap ./engine/storetool ./remoting/protocol \
-	./broker/internal/addon/receive/lite ./broker/internal/addon/receive/pop ./broker/internal/core/tablelog ./broker/internal/addon/delay/timer ./broker/internal/addon/txn/transaction ./internal/front/scratch ./rmqtest
-PACKAGES_darwin  = $(PACKAGES_windows) ./engine ./engine/internal/... ./internal/wire/remoting ./broker ./client ./namesrv
+	./internal/broker/addon/receive/lite ./internal/broker/addon/receive/pop ./internal/broker/core/tablelog ./internal/broker/addon/delay/timer ./internal/broker/addon/txn/transaction ./internal/front/scratch ./rmqtest
+PACKAGES_darwin  = $(PACKAGES_windows) ./engine ./engine/internal/... ./internal/wire/remoting ./internal/broker ./client ./internal/namesrv
 SYSTEM_PACKAGES := $(PACKAGES_$(shell $(GO) env GOHOSTOS 2>/dev/null))
 
 # Cached results would skip the random tests, and the cache's check of each file that a test opens costs a tenth of their time.

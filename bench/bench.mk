@@ -8,7 +8,7 @@ REF       ?= HEAD
 .PHONY: bench bench-process bench-compare bench-against bench-failover bench-java-consumers growth bench-grpc topics drills-measure
 
 bench: ## the Go benchmarks, ready for benchstat; RMQ_BENCH_QUEUES=80000 for stores of the largest size
-	$(GO) test -run '^$$' -bench '$(BENCH)' -count $(COUNT) -timeout 2h ./engine ./engine/internal/... ./message ./namesrv
+	$(GO) test -run '^$$' -bench '$(BENCH)' -count $(COUNT) -timeout 2h ./engine ./engine/internal/... ./message ./internal/namesrv
 
 bench-process: ## the real processes: cold start, memory, pulling a backlog, a replica that catches up or idles
 	$(GO) test -run '^$$' -bench . -benchtime 3x -count $(COUNT) -timeout 2h ./internal/bench/driver/wire

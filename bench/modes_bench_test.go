@@ -10,11 +10,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/bench"
 	"rmq/bench/driver/embedded"
 	"rmq/internal/bench/driver/wire"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/labtest"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // BenchmarkMatrix is flush × replication × topics on broker processes over loopback. 4 producers have 256 messages of
@@ -26,7 +26,7 @@ func BenchmarkMatrix(b *testing.B) {
 	out, err := build.CombinedOutput()
 	require.NoError(b, err, "%s", out)
 
-	for _, flush := range bench.Flushes {
+	for _, flush := range harness.Flushes {
 		for _, repl := range []string{"none", "async", "sync", "raft"} {
 			for _, topics := range []int{1, 256} {
 				b.Run(fmt.Sprintf("flush=%s/repl=%s/topics=%d", flush, repl, topics), func(b *testing.B) {
@@ -40,8 +40,8 @@ func BenchmarkMatrix(b *testing.B) {
 
 // BenchmarkWrite is the ways to write, on the engine in this process, with 64 synchronous producers of 1 KiB.
 func BenchmarkWrite(b *testing.B) {
-	for _, flush := range bench.Flushes {
-		for _, write := range bench.Writes {
+	for _, flush := range harness.Flushes {
+		for _, write := range harness.Writes {
 			b.Run(fmt.Sprintf("flush=%s/write=%s", flush, write), func(b *testing.B) {
 				if write == "direct" && !labtest.HasDirectIO(b) {
 					b.Skip("the temporary directory has no direct I/O")
@@ -55,9 +55,9 @@ func BenchmarkWrite(b *testing.B) {
 
 // measure runs a cell at full speed as rmqbench does, and reads every message back. An iteration is one second on a new
 // store. The figures are medians of the iterations, and an op is one message.
-func measure(b *testing.B, driver bench.Driver, cell results.Cell) {
+func measure(b *testing.B, driver harness.Driver, cell results.Cell) {
 	cell.Driver = driver.Name()
-	cell.Queues = bench.DefaultQueues
+	cell.Queues = harness.DefaultQueues
 	cell.SizeBytes = 1024
 	cell.Rate = "max"
 	cell.Arrival = "uniform"
@@ -66,12 +66,12 @@ func measure(b *testing.B, driver bench.Driver, cell results.Cell) {
 
 	var throughput, p50, p99 []float64
 	for b.Loop() {
-		store, err := bench.Run(b.Context(), bench.Plan{
+		store, err := harness.Run(b.Context(), harness.Plan{
 			Cells: []results.Cell{cell}, Reps: 1, OutDir: filepath.Join(b.TempDir(), "run"),
-			Base: bench.Workload{
+			Base: harness.Workload{
 				Duration: time.Second, Warmup: 300 * time.Millisecond, Grace: 10 * time.Second, SegmentBytes: 64 << 20, Seed: 1,
 			},
-			Drivers: map[string]bench.Driver{cell.Driver: driver},
+			Drivers: map[string]harness.Driver{cell.Driver: driver},
 		})
 		require.NoError(b, err)
 		run, err := store.Load()

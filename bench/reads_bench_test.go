@@ -9,8 +9,8 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 	"github.com/stretchr/testify/require"
 
-	"rmq/bench"
 	"rmq/engine"
+	"rmq/internal/bench/harness"
 	"rmq/message"
 )
 
@@ -65,7 +65,7 @@ func readBacklog(b *testing.B, o engine.Options, queues int, fromDisk bool) {
 		s, err := engine.Open(b.Context(), o)
 		require.NoError(b, err)
 		if fromDisk {
-			require.NoError(b, bench.DropCache(s.Options().CommitLogDir))
+			require.NoError(b, harness.DropCache(s.Options().CommitLogDir))
 		}
 		query := engine.ReadQuery{Topic: "T", MaxCount: pullMessages, MaxBytes: 1 << 20, Borrow: true}
 		for ; int(query.QueueID) < queues; query.QueueID += 8 {

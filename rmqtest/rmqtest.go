@@ -18,12 +18,12 @@ import (
 	"testing"
 	"time"
 
-	"rmq/broker"
 	"rmq/internal/base/config"
+	"rmq/internal/broker"
 	"rmq/internal/front/companion"
 	"rmq/internal/front/proxy"
 	"rmq/internal/front/scratch"
-	"rmq/namesrv"
+	"rmq/internal/namesrv"
 )
 
 // Server has the addresses of a running broker, each as host:port.

@@ -28,7 +28,7 @@ suite-test = RMQ_TESTS=$(if $(SHORT),long,full) RMQ_ROUNDS=$(or $(ROUNDS),$(if $
 PARTIAL  = $(SHORT)$(SEED)$(value CELLS)
 RECORD   = $(if $(PARTIAL),,RMQ_RESULTS=$(CURDIR)/internal/lab/fault)
 RECORDED = $(if $(PARTIAL),,; code=$$?; $(GO) generate ./internal/lab/fault; exit $$code)
-# The linker flag lets time pass behind a mutex, see test/virtual/clock.go.
+# The linker flag lets time pass behind a mutex, see internal/lab/virtual/clock.go.
 VIRTUAL  = -ldflags=-checklinkname=0
 
 # The first tier in other ways.
@@ -37,7 +37,7 @@ suite-anywhere: programs #: go test ./... as a plain user, from an archive, on a
 	test/anywhere.sh $(or $(ROUNDS),1) $(or $(ARGS),./...)
 
 # These tests are bound by CPU, so no more packages run at once than there are cores, which is the default.
-RACE_PACKAGES = ./engine ./engine/internal/... ./internal/wire/remoting ./namesrv ./broker/... ./internal/front/proxy ./client ./replication/... ./internal/replica/...
+RACE_PACKAGES = ./engine ./engine/internal/... ./internal/wire/remoting ./internal/namesrv ./internal/broker/... ./internal/front/proxy ./client ./replication/... ./internal/replica/...
 
 race-build: go-version
 	CGO_ENABLED=1 $(GO) list $(COMPILE) -race -test -export $(RACE_PACKAGES) >/dev/null
@@ -45,15 +45,15 @@ race-build: go-version
 suite-race: go-version #: the tests of what has goroutines, under the race detector; the short form leaves out the long ones
 	CGO_ENABLED=1 GORACE="suppressions='$(CURDIR)/tools/race.supp' $$GORACE" RMQ_TESTS=$(if $(SHORT),,long) \
 		$(GO) test $(COMPILE) -race -short -timeout 60m $(RACE_PACKAGES) \
-		$(if $(SHORT),,./internal/... ./message ./engine/... ./test/e2e ./cmd/mqnamesrv ./bench ./bench/driver/...) $(ARGS)
+		$(if $(SHORT),,./internal/... ./message ./engine/... ./test/e2e ./cmd/mqnamesrv ./bench/...) $(ARGS)
 
 suite-plain: go-version #: engine and broker on Linux, with the files and sockets of macOS and Windows
 	$(GO) test $(GOFLAGS_TEST) -tags plain ./internal/base/vfs/... ./internal/server/certs ./engine ./engine/internal/... \
-		./engine/storetool ./internal/wire/remoting ./broker ./internal/measure/sockets $(ARGS)
+		./engine/storetool ./internal/wire/remoting ./internal/broker ./internal/measure/sockets $(ARGS)
 
 suite-models: go-version #: longer runs of the models of engine, timers and transactions
 	RMQ_TESTS=full RAPID_CHECKS=$(or $(ROUNDS),2000) $(GO) test -count=1 -timeout 0 -run 'Model|Metamorphic' \
-		./engine ./engine/internal/... ./broker/internal/addon/delay/timer ./broker/internal/addon/txn/transaction $(ARGS)
+		./engine ./engine/internal/... ./internal/broker/addon/delay/timer ./internal/broker/addon/txn/transaction $(ARGS)
 
 suite-crash: go-version #: the engine under SIGKILL, a power cut at every I/O call, and a failure of every call
 	$(call suite-test,100) -run 'PowerCut|EveryCallFails|Kill' ./engine ./engine/internal/... ./internal/lab/crashtest $(ARGS)

@@ -13,10 +13,10 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"rmq/broker"
 	"rmq/cmd/internal/yamldocs"
 	"rmq/internal/base/config"
 	"rmq/internal/base/run"
+	"rmq/internal/broker"
 	"rmq/internal/front/overview"
 	"rmq/internal/server/attribute"
 	"rmq/internal/server/quota"

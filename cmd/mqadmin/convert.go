@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rmq/broker"
+	"rmq/internal/broker"
 )
 
 func newConvertCmd(stdout io.Writer, f *storeFlags) *cobra.Command {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rmq/broker"
+	"rmq/internal/broker"
 )
 
 // bucketFlags select a broker's part of a bucket.

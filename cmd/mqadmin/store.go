@@ -12,11 +12,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rmq/broker"
 	"rmq/engine"
 	"rmq/engine/storetool"
 	"rmq/internal/base/config"
 	"rmq/internal/base/vfs"
+	"rmq/internal/broker"
 	"rmq/internal/replica/raftlog"
 )
 

@@ -8,10 +8,10 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker"
 	"rmq/cmd/internal/process"
+	"rmq/internal/broker"
 	"rmq/internal/lab/labtest"
-	"rmq/test/script"
+	"rmq/internal/lab/script"
 )
 
 func TestMain(m *testing.M) {

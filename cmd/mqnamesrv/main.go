@@ -26,9 +26,9 @@ import (
 	"rmq/internal/base/config"
 	"rmq/internal/base/memory"
 	"rmq/internal/base/version"
+	"rmq/internal/namesrv"
 	"rmq/internal/server/daemon"
 	"rmq/internal/server/daemon/keyhelp"
-	"rmq/namesrv"
 )
 
 func main() {

@@ -8,7 +8,7 @@ import (
 
 	"rmq/cmd/internal/process"
 	"rmq/internal/lab/labtest"
-	"rmq/test/script"
+	"rmq/internal/lab/script"
 )
 
 func TestMain(m *testing.M) {

@@ -15,11 +15,11 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"rmq/bench"
 	"rmq/cmd/rmqbench/internal/sweep"
 	"rmq/internal/base/host"
-	"rmq/results"
-	"rmq/results/report"
+	"rmq/internal/bench/harness"
+	"rmq/internal/measure/report"
+	"rmq/internal/measure/results"
 )
 
 // builds returns the number of programs that measure the matrix.
@@ -40,7 +40,7 @@ type side struct {
 
 // runAgainst measures the matrix with another build of rmqbench (A) and with this one (B), and compares them. They take
 // turns of one block each, so that a change of the machine's speed affects both.
-func runAgainst(ctx context.Context, f *runFlags, p bench.Plan, stdout, stderr io.Writer) error {
+func runAgainst(ctx context.Context, f *runFlags, p harness.Plan, stdout, stderr io.Writer) error {
 	self, err := os.Executable()
 	if err != nil {
 		return err

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Proves that lots decide which build begins a turn: neither does one always begin, nor do they take turns at it.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // wholeRun lists the flags that are checked against one matrix, and so rule --also out.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"rmq/cmd/rmqbench/internal/sweep"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // noneBroken fails if a measurement of the runs is broken, and names the first.

@@ -12,7 +12,7 @@ import (
 
 	"rmq/internal/lab/builds"
 	"rmq/internal/lab/cluster"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // ownBrokers checks the programs that --broker names, and adds their replication modes to the registry. A single one is

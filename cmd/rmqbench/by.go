@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"rmq/internal/measure/factor"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // splitBy divides a run as --by says. Factor and levels may be written as for run. With two levels, b has the first and

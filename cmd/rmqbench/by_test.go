@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Proves that --by takes factors and levels as run does, and names the choices otherwise.

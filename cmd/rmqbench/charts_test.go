@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/resultstest"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Proves that every chart of a page becomes a valid file, and that a single file gets the main chart.

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"rmq/cmd/rmqbench/internal/resultdir"
-	"rmq/results"
-	"rmq/results/report"
+	"rmq/internal/measure/report"
+	"rmq/internal/measure/results"
 )
 
 func newCompareCmd(stdout, stderr io.Writer) *cobra.Command {

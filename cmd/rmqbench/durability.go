@@ -11,8 +11,8 @@ import (
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/drive"
 	"rmq/internal/measure/factor"
+	"rmq/internal/measure/results"
 	"rmq/internal/measure/shape"
-	"rmq/results"
 )
 
 const (

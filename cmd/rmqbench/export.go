@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rmq/results"
-	"rmq/results/report"
+	"rmq/internal/measure/report"
+	"rmq/internal/measure/results"
 )
 
 func newExportCmd(stdout, stderr io.Writer) *cobra.Command {

@@ -15,14 +15,14 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rmq/bench"
 	"rmq/cmd/rmqbench/internal/resultdir"
 	"rmq/internal/base/version"
 	"rmq/internal/bench/failover"
+	"rmq/internal/bench/harness"
 	"rmq/internal/bench/probe"
 	"rmq/internal/measure/factor"
-	"rmq/results"
-	"rmq/results/report"
+	"rmq/internal/measure/report"
+	"rmq/internal/measure/results"
 )
 
 // failoverFlags are the flags of failover.
@@ -160,7 +160,7 @@ func (f *failoverFlags) options(c results.Cell) (failover.Options, error) {
 			return o, err
 		}
 	}
-	if o.Rate, err = bench.ParseRate(c.Rate); err != nil {
+	if o.Rate, err = harness.ParseRate(c.Rate); err != nil {
 		return o, usage("%v", err)
 	}
 

@@ -8,12 +8,12 @@ import (
 	"os"
 	"time"
 
-	"rmq/bench"
 	"rmq/cmd/rmqbench/internal/outage"
 	"rmq/internal/base/host"
+	"rmq/internal/bench/harness"
+	"rmq/internal/measure/report"
+	"rmq/internal/measure/results"
 	"rmq/internal/measure/texttable"
-	"rmq/results"
-	"rmq/results/report"
 )
 
 // nearlyIdle has the defaults of failover --driver.
@@ -72,7 +72,7 @@ func peersFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writ
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		if errors.As(failed, new(*bench.UsageError)) {
+		if errors.As(failed, new(*harness.UsageError)) {
 			return failed
 		}
 		run.Systems = append(run.Systems, s)
@@ -93,14 +93,14 @@ func peersFailover(ctx context.Context, f *failoverFlags, stdout, stderr io.Writ
 }
 
 // killLeaders adds the trials of a system, up to the first that fails.
-func killLeaders(ctx context.Context, p bench.Plan, s *outage.System, stderr io.Writer) error {
+func killLeaders(ctx context.Context, p harness.Plan, s *outage.System, stderr io.Writer) error {
 	for n := 0; n < p.Reps && s.Absent == ""; n++ {
 		name := fmt.Sprintf("%s%s, trial %d", s.Driver, report.Distinction(s.Cell, p.Cells), n+1)
 		r, err := measureTrial(ctx, p, s.Cell, n)
 		if err == nil && (r.Fault.OutageS == nil || r.Fault.Why != "") {
 			err = errors.New(r.Fault.Why)
 		}
-		if ctx.Err() != nil || errors.As(err, new(*bench.UsageError)) {
+		if ctx.Err() != nil || errors.As(err, new(*harness.UsageError)) {
 			return err
 		}
 		if err != nil {

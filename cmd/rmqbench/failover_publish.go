@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"rmq/internal/bench/probe"
-	"rmq/results"
-	"rmq/results/report"
+	"rmq/internal/measure/report"
+	"rmq/internal/measure/results"
 )
 
 // The generated sections that the command failover writes.

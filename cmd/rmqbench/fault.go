@@ -4,17 +4,17 @@ import (
 	"cmp"
 	"slices"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/drive"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // leastDisk holds a file system and the smallest segments.
 const leastDisk = 64 << 20
 
 // addFaults gives a plan what the faults of its cells need.
-func (f *runFlags) addFaults(p *bench.Plan) error {
+func (f *runFlags) addFaults(p *harness.Plan) error {
 	disk := f.diskBytes
 	faults := slices.ContainsFunc(p.Cells, func(c results.Cell) bool { return c.Fault() != "" })
 	switch {
@@ -31,7 +31,7 @@ func (f *runFlags) addFaults(p *bench.Plan) error {
 	case drive.Missing() != "":
 		return usage("--fault=powercut: %s", drive.Missing())
 	}
-	p.Drive = func(dir string, bytes int64, seed uint64) (bench.Power, func() error, error) {
+	p.Drive = func(dir string, bytes int64, seed uint64) (harness.Power, func() error, error) {
 		const block = 4096
 		d, err := drive.New(dir, cmp.Or(disk, bytes)/block*block, seed)
 		return poweredDrive{d}, d.Close, err
@@ -43,7 +43,7 @@ func cutsPower(c results.Cell) bool { return c.Fault() == results.FaultPowerCut 
 
 func losesMachine(c results.Cell) bool { return c.Fault() == results.FaultMachine }
 
-// poweredDrive implements [bench.Power].
+// poweredDrive implements [harness.Power].
 type poweredDrive struct{ *drive.Drive }
 
 func (d poweredDrive) Cut() error {

@@ -11,7 +11,7 @@ import (
 
 	"rmq/internal/bench/driver/rocketmq"
 	"rmq/internal/measure/factor"
-	"rmq/results/report"
+	"rmq/internal/measure/report"
 )
 
 // The groups of the help, beside those of package factor.

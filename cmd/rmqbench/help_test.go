@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/cmd/internal/helptest"
-	"rmq/results/report"
+	"rmq/internal/measure/report"
 )
 
 // Proves that the help of every command has the common style and fits the terminal, and that its examples parse.

@@ -10,11 +10,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rmq/bench"
 	"rmq/cmd/rmqbench/internal/hosts"
 	"rmq/internal/bench/driver/wire"
+	"rmq/internal/bench/harness"
 	"rmq/internal/measure/factor"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 func newAgentCmd() *cobra.Command {
@@ -33,7 +33,7 @@ func newAgentCmd() *cobra.Command {
 				<-ctx.Done()
 				return nil
 			}
-			drivers := map[string]bench.Driver{factor.Wire: wire.Driver{}, factor.Ours: wire.Driver{Clients: true}}
+			drivers := map[string]harness.Driver{factor.Wire: wire.Driver{}, factor.Ours: wire.Driver{Clients: true}}
 			if err := addPeers(drivers, nil, false); err != nil {
 				return err
 			}
@@ -102,7 +102,7 @@ func (f *runFlags) hostOptions(cells []results.Cell) (hosts.Options, error) {
 }
 
 // useHosts has other machines measure a plan. The caller closes the fleet.
-func (f *runFlags) useHosts(ctx context.Context, o hosts.Options, p *bench.Plan) (*hosts.Fleet, error) {
+func (f *runFlags) useHosts(ctx context.Context, o hosts.Options, p *harness.Plan) (*hosts.Fleet, error) {
 	fleet, err := hosts.Open(ctx, o)
 	if err != nil {
 		return nil, err

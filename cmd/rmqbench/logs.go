@@ -7,16 +7,16 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rmq/bench"
 	"rmq/cmd/rmqbench/internal/logs"
+	"rmq/internal/bench/harness"
 	"rmq/internal/measure/factor"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 const engineGuest = "engine-guest"
 
 // addLogs adds the drivers of the other embedded logs. Beside them the engine is killed as they are.
-func addLogs(drivers map[string]bench.Driver, cells []results.Cell, home string) error {
+func addLogs(drivers map[string]harness.Driver, cells []results.Cell, home string) error {
 	for _, d := range logs.Drivers(home) {
 		drivers[d.Name()] = d
 	}

@@ -21,13 +21,13 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
-	"rmq/bench"
 	"rmq/engine"
 	"rmq/internal/base/vfs"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/resultstest"
 	"rmq/internal/measure/factor"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 func TestMain(m *testing.M) {
@@ -147,7 +147,7 @@ func TestParseSize(t *testing.T) {
 // Shows that progress says where the run is, and that without a terminal a line comes when the place
 // changes and otherwise seldom.
 func TestProgressLines(t *testing.T) {
-	s := bench.Progress{Step: 2, Steps: 12, Cell: "sync-t256", Part: results.PartOpen, Phase: "measure", RatePerS: 148_200, P99US: 1120, ETA: 63 * time.Second}
+	s := harness.Progress{Step: 2, Steps: 12, Cell: "sync-t256", Part: results.PartOpen, Phase: "measure", RatePerS: 148_200, P99US: 1120, ETA: 63 * time.Second}
 	require.Equal(t, "   7s cell 2 of 12: sync-t256, open loop: measure  148 k msg/s  p99 1.12 ms, 1m3s left", describe(s, 7*time.Second))
 	for _, width := range []int{40, 79, 100} {
 		require.LessOrEqual(t, utf8.RuneCountInString(fitted(s, describe(s, time.Hour), time.Hour, width)), width)
@@ -166,7 +166,7 @@ func TestProgressLines(t *testing.T) {
 	var b bytes.Buffer
 	p = newProgress(&b, time.Hour)
 	p.names = map[string]string{"sync-t256": "sync flush, 256 topics"}
-	s.Phase = bench.PhaseMeasured
+	s.Phase = harness.PhaseMeasured
 	p.update(s)
 	require.Equal(t, "   0s sync flush, 256 topics: 148 k msg/s at full speed, service time p99 1.12 ms\n", b.String())
 }

@@ -6,11 +6,11 @@ import (
 	"strconv"
 	"strings"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/brokerkeys"
 	"rmq/internal/measure/factor"
+	"rmq/internal/measure/results"
 	"rmq/internal/measure/shape"
-	"rmq/results"
 )
 
 // text returns a flag, or the levels of a factor, as typed.
@@ -155,14 +155,14 @@ func (f *runFlags) imply() {
 	topics, _ := f.choice("topics") // matrix reports the error
 	many := func(level string) bool {
 		n, _ := factor.Int(level)
-		return n > bench.MaxTopics
+		return n > harness.MaxTopics
 	}
 	if f.text("topic_kind") == "" && f.text("driver") == "" && slices.ContainsFunc(topics.Levels, many) {
 		// Each ordinary topic leaves a file and two directories: a million take longer to write and remove than all
 		// measurements.
-		f.preset("topic-kind", bench.TopicsLite)
+		f.preset("topic-kind", harness.TopicsLite)
 		f.notes = append(f.notes, fmt.Sprintf("more than %d topics: all are lite topics on a broker; "+
-			"--topic-kind=ordinary measures the others", bench.MaxTopics))
+			"--topic-kind=ordinary measures the others", harness.MaxTopics))
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Proves that the driver rmq gives the cells and the recorded flag of its stored name.

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"time"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/internal/measure/factor"
+	"rmq/internal/measure/results"
 	"rmq/internal/measure/shape"
 	"rmq/internal/measure/verdict"
-	"rmq/results"
 )
 
 const (
@@ -73,7 +73,7 @@ func (f *runFlags) chooseMethod() error {
 	}
 	duration, warmup := shortRound(cells)
 	if f.all.Changed("duration") {
-		if f.draft.Base.Duration > bench.LongestInTurns {
+		if f.draft.Base.Duration > harness.LongestInTurns {
 			return nil
 		}
 		if slices.ContainsFunc(cells, needsLongRounds) {
@@ -96,13 +96,13 @@ func needsLongRounds(c results.Cell) bool {
 	// Replicas under a pipelined load write more than a shared disk sustains, which shows only after some seconds and
 	// only on the faster side. Two builds have the same advantage.
 	bursts := c.Mode().Replicated() && c.Window > 1 && !c.FixedRate() && c.Extra[results.FactorBroker] == ""
-	return bursts || cutsPower(c) || bench.Steady(c) || c.Extra[bench.FactorBacklog] != "" || c.Extra[results.FactorTier] != "" ||
+	return bursts || cutsPower(c) || harness.Steady(c) || c.Extra[harness.FactorBacklog] != "" || c.Extra[results.FactorTier] != "" ||
 		coldQueues(c) > manyQueues || factor.StartsSlowly.Of(c.Driver)
 }
 
 // coldQueues counts the queues of a cell that get their first message under load.
 func coldQueues(c results.Cell) int {
-	if bench.WarmsQueues(c) {
+	if harness.WarmsQueues(c) {
 		return 0
 	}
 	return c.Topics * c.Queues
@@ -125,7 +125,7 @@ func shortRound(cells []results.Cell) (duration, warmup time.Duration) {
 		if c.ChecksObjective() {
 			// The plan rejects what does not parse.
 			goal, _ := factor.Objective(c.Extra[results.FactorObjective])
-			if rate, _ := bench.ParseRate(c.Rate); goal.Percentile < 100 && rate.PerS > 0 {
+			if rate, _ := harness.ParseRate(c.Rate); goal.Percentile < 100 && rate.PerS > 0 {
 				seconds := min(tailMessages/(1-goal.Percentile/100)/rate.PerS, longRound.Seconds())
 				duration = max(duration, time.Duration(seconds+0.999)*time.Second)
 			}
@@ -135,7 +135,7 @@ func shortRound(cells []results.Cell) (duration, warmup time.Duration) {
 }
 
 // addMethod gives a plan its rounds, and the place of its settings.
-func (f *runFlags) addMethod(p *bench.Plan) {
+func (f *runFlags) addMethod(p *harness.Plan) {
 	if cache, err := os.UserCacheDir(); err == nil { // without one each run searches
 		p.SettingsDir = filepath.Join(cache, "rmqbench", "settings")
 	}

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/bench"
 	"rmq/internal/base/host"
 	"rmq/internal/bench/driver/artemis"
 	"rmq/internal/bench/driver/exec"
@@ -17,8 +16,9 @@ import (
 	"rmq/internal/bench/driver/pulsar"
 	"rmq/internal/bench/driver/rabbitmq"
 	"rmq/internal/bench/driver/rocketmq"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // peers are the other systems that can be measured beside ours.
@@ -44,7 +44,7 @@ func peerNames() (names []string) {
 }
 
 // addPeers adds the drivers of all peers, and of the programs that cells name. keep leaves the files of the servers.
-func addPeers(drivers map[string]bench.Driver, cells []results.Cell, keep bool) error {
+func addPeers(drivers map[string]harness.Driver, cells []results.Cell, keep bool) error {
 	home, err := cluster.PeersDir()
 	if err != nil {
 		return err

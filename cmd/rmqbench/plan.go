@@ -9,18 +9,18 @@ import (
 	"strings"
 	"time"
 
-	"rmq/bench"
 	"rmq/cmd/rmqbench/internal/hosts"
+	"rmq/internal/bench/harness"
 	"rmq/internal/bench/probe"
 	"rmq/internal/measure/factor"
+	"rmq/internal/measure/report"
+	"rmq/internal/measure/results"
 	"rmq/internal/measure/shape"
 	"rmq/internal/measure/verdict"
-	"rmq/results"
-	"rmq/results/report"
 )
 
 // plan checks the flags and turns them into a plan.
-func (f *runFlags) plan() (bench.Plan, error) {
+func (f *runFlags) plan() (harness.Plan, error) {
 	p := f.draft
 	p.Base.Grace = 10 * time.Second
 	p.Base.Tags = f.varied("tags")
@@ -34,8 +34,8 @@ func (f *runFlags) plan() (bench.Plan, error) {
 	if p.Base.Workers < 0 || p.Base.Workers > 256 {
 		return p, usage("--workers=%d is out of range: use 0 to 256", p.Base.Workers)
 	}
-	if p.Base.OpenWindow < 1 || p.Base.OpenWindow > bench.MaxOutstanding {
-		return p, usage("--open-window=%d is out of range: use 1 to %d", p.Base.OpenWindow, bench.MaxOutstanding)
+	if p.Base.OpenWindow < 1 || p.Base.OpenWindow > harness.MaxOutstanding {
+		return p, usage("--open-window=%d is out of range: use 1 to %d", p.Base.OpenWindow, harness.MaxOutstanding)
 	}
 
 	if f.given("linger") {
@@ -76,7 +76,7 @@ func (f *runFlags) chooseSearch(drivers []string) error {
 // than the part.
 func (f *runFlags) fitSegment() {
 	most := f.draft.Base.MaxBytes
-	if most == bench.AutoBytes || most == 0 {
+	if most == harness.AutoBytes || most == 0 {
 		return
 	}
 	segment := int64(64 << 20)
@@ -87,7 +87,7 @@ func (f *runFlags) fitSegment() {
 }
 
 // addProbe has the plan describe and measure this machine.
-func (f *runFlags) addProbe(p *bench.Plan) {
+func (f *runFlags) addProbe(p *harness.Plan) {
 	p.Env = probe.CollectEnv
 	if f.noProbe || f.against != "" || runtime.GOOS != "linux" {
 		return
@@ -110,7 +110,7 @@ func (f *runFlags) addProbe(p *bench.Plan) {
 }
 
 // checked returns p with its bounds and without the cells that no driver can measure. It touches no host.
-func (f *runFlags) checked(p bench.Plan) (*bench.Plan, error) {
+func (f *runFlags) checked(p harness.Plan) (*harness.Plan, error) {
 	if f.acrossHosts() {
 		p.Elsewhere = &hosts.Fleet{}
 	}
@@ -118,7 +118,7 @@ func (f *runFlags) checked(p bench.Plan) (*bench.Plan, error) {
 }
 
 // preview is --dry-run.
-func (f *runFlags) preview(plan bench.Plan, stdout, stderr io.Writer) error {
+func (f *runFlags) preview(plan harness.Plan, stdout, stderr io.Writer) error {
 	p, err := f.checked(plan)
 	if err != nil {
 		return err

@@ -15,16 +15,16 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker"
 	"rmq/engine"
+	"rmq/internal/broker"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/drive"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/measure/results"
+	"rmq/internal/namesrv"
 	"rmq/internal/wire/remoting"
-	"rmq/namesrv"
 	"rmq/remoting/protocol"
 	"rmq/replication"
-	"rmq/results"
 )
 
 // plantedFault is the environment variable that names the fault of the brokers that rmqbench starts.

@@ -14,13 +14,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rmq/bench"
 	"rmq/cmd/rmqbench/internal/resultdir"
 	"rmq/internal/base/version"
+	"rmq/internal/bench/harness"
 	"rmq/internal/bench/probe"
 	"rmq/internal/measure/factor"
-	"rmq/results"
-	"rmq/results/report"
+	"rmq/internal/measure/report"
+	"rmq/internal/measure/results"
 )
 
 // cutFlags are the flags of powercut.
@@ -109,7 +109,7 @@ func (f *cutFlags) begin(command []string, load time.Duration) (*results.PowerCu
 }
 
 // planCuts returns the plan of the rows, with the durations of run. Rows of one durability class are adjacent.
-func (f *cutFlags) planCuts(ctx context.Context, run *results.PowerCuts) (bench.Plan, error) {
+func (f *cutFlags) planCuts(ctx context.Context, run *results.PowerCuts) (harness.Plan, error) {
 	f.out = cmp.Or(f.out, filepath.Join("results", "powercut-"+runStamp()))
 	f.preset("duration", fmt.Sprintf("%fs", run.LoadS))
 	f.preset("warmup", fmt.Sprintf("%fs", run.SettleS))
@@ -178,7 +178,7 @@ func runPowerCuts(ctx context.Context, f *cutFlags, stdout, stderr io.Writer) er
 }
 
 // measureRow adds the trials to a row of run. A system that fails gets a remark, so that the others still get their rows.
-func (f *cutFlags) measureRow(ctx context.Context, p bench.Plan, run *results.PowerCuts, cut *results.Cut, stderr io.Writer) error {
+func (f *cutFlags) measureRow(ctx context.Context, p harness.Plan, run *results.PowerCuts, cut *results.Cut, stderr io.Writer) error {
 	c := cut.Cell
 	nodes := strings.TrimPrefix(c.Mode().Label, c.Repl+", ")
 	name := fmt.Sprintf("%s%s, %s flush, %s", cut.Target.Name, report.Distinction(c, p.Cells, "flush", "repl"), c.Flush, nodes)
@@ -189,7 +189,7 @@ func (f *cutFlags) measureRow(ctx context.Context, p bench.Plan, run *results.Po
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		if errors.As(err, new(*bench.UsageError)) {
+		if errors.As(err, new(*harness.UsageError)) {
 			return err
 		}
 		if err != nil {

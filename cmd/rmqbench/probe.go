@@ -11,10 +11,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/internal/bench/probe"
+	"rmq/internal/measure/results"
 	"rmq/internal/measure/texttable"
-	"rmq/results"
 )
 
 func newProbeCmd(stdout, stderr io.Writer) *cobra.Command {
@@ -39,7 +39,7 @@ func newProbeCmd(stdout, stderr io.Writer) *cobra.Command {
 			show := newProgress(stderr, 5*time.Second)
 			onStep := func(step string, i, n int) {
 				detail := fmt.Sprintf("%s (%d of %d)", step, i+1, n)
-				show.update(bench.Progress{Phase: "probe", Detail: detail})
+				show.update(harness.Progress{Phase: "probe", Detail: detail})
 			}
 			p, err := probe.Run(cmd.Context(), probe.Options{
 				Dir:      dir,

@@ -11,9 +11,9 @@ import (
 
 	"golang.org/x/term"
 
-	"rmq/bench"
-	"rmq/results"
-	"rmq/results/report"
+	"rmq/internal/bench/harness"
+	"rmq/internal/measure/report"
+	"rmq/internal/measure/results"
 )
 
 // progress shows how far a run has come. On a terminal it overwrites one line. Elsewhere it prints a new line when a
@@ -29,7 +29,7 @@ type progress struct {
 	place string    // the part or phase of the last update
 	dirty bool      // the terminal shows a line that must be erased
 	began time.Time
-	last  bench.Progress
+	last  harness.Progress
 	again *time.Timer // repeats last during a long phase; nil once closed
 }
 
@@ -60,7 +60,7 @@ func (p *progress) repeat() {
 }
 
 // update shows the state s. Safe for concurrent use.
-func (p *progress) update(s bench.Progress) {
+func (p *progress) update(s harness.Progress) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if name := p.names[s.Cell]; name != "" {
@@ -68,13 +68,13 @@ func (p *progress) update(s bench.Progress) {
 	}
 	inTurns := s.Step > 0 && s.Steps == 0
 	switch {
-	case s.Phase == bench.PhaseRound:
+	case s.Phase == harness.PhaseRound:
 		p.leave(fmt.Sprintf("round %d", s.Block+1), s.Detail)
 		return
 	case s.Phase == "warning":
 		p.leave(s.Phase, s.Detail)
 		return
-	case s.Phase == bench.PhaseMeasured && (!inTurns || s.Block == 0):
+	case s.Phase == harness.PhaseMeasured && (!inTurns || s.Block == 0):
 		p.result(s)
 		return
 	}
@@ -93,7 +93,7 @@ func (p *progress) update(s bench.Progress) {
 }
 
 // show prints the line of s. The caller holds p.mu.
-func (p *progress) show(s bench.Progress, fresh bool) {
+func (p *progress) show(s harness.Progress, fresh bool) {
 	if !p.live && !fresh && time.Since(p.said) < p.every {
 		return
 	}
@@ -111,7 +111,7 @@ func (p *progress) show(s bench.Progress, fresh bool) {
 }
 
 // result leaves a line for each part that has ended, so that the first figures show early. The caller holds p.mu.
-func (p *progress) result(s bench.Progress) {
+func (p *progress) result(s harness.Progress) {
 	rate := results.FormatRate(s.RatePerS)
 	p99 := results.FormatUS(s.P99US)
 	said := fmt.Sprintf("%s at full speed, service time p99 %s", rate, p99)
@@ -151,7 +151,7 @@ func neighbourText(p99US float64) string {
 
 // fitted shortens line to width, because a line that wraps cannot be overwritten. It drops the name of the cell first,
 // which the lines of results show anyway.
-func fitted(s bench.Progress, line string, total time.Duration, width int) string {
+func fitted(s harness.Progress, line string, total time.Duration, width int) string {
 	if utf8.RuneCountInString(line) > width && s.Step > 0 {
 		s.Cell = ""
 		line = describe(s, total)
@@ -163,7 +163,7 @@ func fitted(s bench.Progress, line string, total time.Duration, width int) strin
 }
 
 // describe returns the progress line for s. total is the time since the run began.
-func describe(s bench.Progress, total time.Duration) string {
+func describe(s harness.Progress, total time.Duration) string {
 	line := fmt.Sprintf("%5s ", total.Round(time.Second))
 	if s.Step == 0 {
 		line += strings.Replace(s.Phase, "drift", "probe again", 1)

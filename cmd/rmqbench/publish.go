@@ -13,8 +13,8 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/results"
-	"rmq/results/report"
+	"rmq/internal/measure/report"
+	"rmq/internal/measure/results"
 )
 
 // archiveBytes bounds the archive of a published run, because every clone of the repository gets it. A page has several

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"rmq/cmd/rmqbench/internal/performance"
-	"rmq/results"
-	"rmq/results/report"
+	"rmq/internal/measure/report"
+	"rmq/internal/measure/results"
 )
 
 // writeReport publishes the directory of make report, or its archive: the page, the files beside it, and the overview.

@@ -19,7 +19,7 @@ import (
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/resultstest"
 	"rmq/internal/measure/factor"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // runMake returns the output of make at the root of the repository.

@@ -12,8 +12,8 @@ import (
 
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/resultstest"
-	"rmq/results"
-	"rmq/results/report"
+	"rmq/internal/measure/report"
+	"rmq/internal/measure/results"
 )
 
 // Proves that a page can be made again, to the letter, from the run that was written beside it.

@@ -17,8 +17,8 @@ import (
 	"rmq/cmd/rmqbench/internal/resultdir"
 	"rmq/cmd/rmqbench/internal/sweep"
 	"rmq/internal/base/host"
-	"rmq/results"
-	"rmq/results/report"
+	"rmq/internal/measure/report"
+	"rmq/internal/measure/results"
 )
 
 const detailsUsage = "also print every verdict, costs, bottlenecks, durability classes and the latency breakdown"

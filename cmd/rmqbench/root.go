@@ -14,11 +14,11 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"rmq/bench"
 	"rmq/internal/base/version"
+	"rmq/internal/bench/harness"
 	"rmq/internal/bench/probe"
-	"rmq/results"
-	"rmq/results/report"
+	"rmq/internal/measure/report"
+	"rmq/internal/measure/results"
 )
 
 // Exit codes.
@@ -84,7 +84,7 @@ func realMain(args []string, stdout, stderr io.Writer) int {
 		}
 	case errors.Is(err, errInterrupted):
 		code = exitInterrupted
-	case errors.As(err, new(*bench.UsageError)),
+	case errors.As(err, new(*harness.UsageError)),
 		errors.As(err, new(*results.SchemaError)),
 		errors.As(err, new(*results.DamagedError)),
 		errors.As(err, new(*probe.SpaceError)),

@@ -15,17 +15,17 @@ import (
 	"strings"
 	"time"
 
-	"rmq/bench"
 	"rmq/bench/driver/embedded"
 	"rmq/cmd/rmqbench/internal/hosts"
 	"rmq/internal/base/version"
 	"rmq/internal/bench/driver/grpc"
 	"rmq/internal/bench/driver/null"
 	"rmq/internal/bench/driver/wire"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/measure/factor"
-	"rmq/results"
-	"rmq/results/report"
+	"rmq/internal/measure/report"
+	"rmq/internal/measure/results"
 )
 
 // overWire reports whether a driver loads brokers of RocketMQ at their address.
@@ -90,7 +90,7 @@ func (f *runFlags) driverNotes(drivers []string) (notes []string) {
 }
 
 // prepare turns the flags into a plan with its drivers. It writes nothing.
-func (f *runFlags) prepare(ctx context.Context) (p bench.Plan, err error) {
+func (f *runFlags) prepare(ctx context.Context) (p harness.Plan, err error) {
 	// Complete the flags first. Each step leaves those alone that the user gave, and the driver depends on all of them.
 	if f.quick {
 		f.quickly()
@@ -165,7 +165,7 @@ func (f *runFlags) prepare(ctx context.Context) (p bench.Plan, err error) {
 	overGRPC := f.wire
 	overGRPC.GRPC = grpc.Dial
 	overGRPC.GRPCAddr = f.grpcAddr
-	p.Drivers = map[string]bench.Driver{
+	p.Drivers = map[string]harness.Driver{
 		factor.GRPC:       overGRPC,
 		factor.Embedded:   embedded.Driver{},
 		factor.Null:       null.Driver{},
@@ -241,7 +241,7 @@ func runBench(ctx context.Context, f *runFlags, stdout, stderr io.Writer) error 
 	show := newProgress(stderr, 5*time.Second)
 	show.names = report.CellNames(p.Cells)
 	p.Progress = show.update
-	st, err := bench.Run(ctx, p)
+	st, err := harness.Run(ctx, p)
 	show.close()
 	if st == nil {
 		return err

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"rmq/bench"
 	"rmq/internal/bench/driver/wire"
+	"rmq/internal/bench/harness"
 	"rmq/internal/measure/factor"
 )
 
@@ -20,7 +20,7 @@ type runFlags struct {
 	access
 	wire wire.Driver // made from access and pause
 
-	draft       bench.Plan // has the flags that a plan takes as they are
+	draft       harness.Plan // has the flags that a plan takes as they are
 	budget      time.Duration
 	probeBudget time.Duration
 	diskBytes   int64
@@ -101,7 +101,7 @@ func (f *runFlags) declare(fl *pflag.FlagSet) {
 	endGroup(fl, factor.Storage)
 
 	fl.StringVar(&f.workload, "workload", "", "workload `file` of the OpenMessaging Benchmark; flags override it")
-	fl.IntVar(&base.OpenWindow, "open-window", bench.DefaultOpenWindow, "maximum `number` of messages in flight at a fixed rate")
+	fl.IntVar(&base.OpenWindow, "open-window", harness.DefaultOpenWindow, "maximum `number` of messages in flight at a fixed rate")
 	fl.BoolVar(&base.EveryTopic, "every-topic", false, "send one message to every topic before the load")
 	fl.IntVar(&base.Workers, "workers", 0, "`number` of goroutines that generate load (default half the cores)")
 	endGroup(fl, factor.Producers)
@@ -129,7 +129,7 @@ func (f *runFlags) declare(fl *pflag.FlagSet) {
 	fl.Var(typed(&base.Warmup, factor.Duration, "2s"), "warmup", "`time` of load before a measurement (default 300ms or 2s; with --reps 2s)")
 	fl.Var(typed(&base.Settle, factor.Duration, "1s"), "settle", "`time` for which the disk must be idle before that (default 200ms; with --reps 1s)")
 	fl.IntVar(&f.draft.ScheduleReps, "schedule-reps", 0, "`number` of rounds for cells with a fixed rate, if fewer than --reps")
-	fl.Var(typed(&base.MaxBytes, orWord(factor.Size, "auto", bench.AutoBytes), "auto"), "max-bytes",
+	fl.Var(typed(&base.MaxBytes, orWord(factor.Size, "auto", harness.AutoBytes), "auto"), "max-bytes",
 		"`size` of log that ends a measurement early; 0 is unlimited")
 	fl.BoolVar(&base.Kill, "kill", false, "kill the servers after the load, and measure their restart")
 	fl.Var(typed(&base.Timeout, atLeast(1, "leaves no time to come back: use one such as 3m"), "3m"), "timeout",

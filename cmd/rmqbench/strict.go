@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // strictFlag adds --strict, which takes all gates without a value and some with one.

@@ -3,11 +3,11 @@ package main
 import (
 	"fmt"
 
-	"rmq/bench"
 	"rmq/internal/bench/driver/wire"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/running"
 	"rmq/internal/measure/factor"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // fits rejects a load of at least so many bytes of log if the target has no room for it. fix names the flags to lower.
@@ -24,7 +24,7 @@ func (t *target) fits(bytes float64, fix string) error {
 }
 
 // fitTargets rejects a plan that is known not to fit. Deleting a topic frees no log, so all cells and rounds add up.
-func (f *runFlags) fitTargets(p bench.Plan) error {
+func (f *runFlags) fitTargets(p harness.Plan) error {
 	if p.Resume {
 		return nil // some rounds are on the disks already; the driver still stops in time
 	}

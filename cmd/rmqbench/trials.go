@@ -15,13 +15,13 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"rmq/bench"
 	"rmq/cmd/rmqbench/internal/resultdir"
 	"rmq/internal/base/host"
 	"rmq/internal/bench/driver/rocketmq"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/ledger"
 	"rmq/internal/measure/factor"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // trialFlags are the flags of a command that wraps run --fault. Each row of its table is a run, and each round a trial.
@@ -63,7 +63,7 @@ func (f *trialFlags) redefine(name, value, help string) {
 }
 
 // planTrials returns the plan of all rows. Every trial starts new servers with their default settings.
-func (f *trialFlags) planTrials(ctx context.Context, fault string) (p bench.Plan, _ error) {
+func (f *trialFlags) planTrials(ctx context.Context, fault string) (p harness.Plan, _ error) {
 	if f.trials < 1 {
 		return p, usage("--trials=%d is out of range: use 1 or more", f.trials)
 	}
@@ -106,7 +106,7 @@ func (f *trialFlags) describeTarget(c results.Cell) results.Target {
 }
 
 // measureTrial adds round n, from 0, to the run of a row, and returns its result.
-func measureTrial(ctx context.Context, p bench.Plan, c results.Cell, n int) (*results.Result, error) {
+func measureTrial(ctx context.Context, p harness.Plan, c results.Cell, n int) (*results.Result, error) {
 	p.Cells = []results.Cell{c}
 	p.Reps = n + 1
 	p.OutDir = resultdir.RowDir(p.OutDir, c)
@@ -116,7 +116,7 @@ func measureTrial(ctx context.Context, p bench.Plan, c results.Cell, n int) (*re
 			return nil, err
 		}
 	}
-	st, err := bench.Run(ctx, p)
+	st, err := harness.Run(ctx, p)
 	if err != nil {
 		return nil, err
 	}
@@ -142,7 +142,7 @@ func measureTrial(ctx context.Context, p bench.Plan, c results.Cell, n int) (*re
 }
 
 // checkTrials rejects bad input, and returns the reason for each cell that its driver cannot measure, by id.
-func checkTrials(p bench.Plan) (absent map[string]string, _ error) {
+func checkTrials(p harness.Plan) (absent map[string]string, _ error) {
 	if err := p.Check(); err != nil && len(p.Cells) > 0 {
 		return nil, err
 	}

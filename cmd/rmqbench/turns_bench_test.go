@@ -11,19 +11,19 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 
-	"rmq/bench"
 	"rmq/bench/driver/embedded"
 	"rmq/internal/bench/driver/wire"
+	"rmq/internal/bench/harness"
+	"rmq/internal/measure/report"
 	"rmq/internal/measure/verdict"
-	"rmq/results/report"
 )
 
 // lasting is a driver that a run does not close, so that both methods load the same warm servers.
 type lasting struct{ able }
 
 type able interface {
-	bench.Driver
-	Abilities() bench.DriverAbilities
+	harness.Driver
+	Abilities() harness.DriverAbilities
 }
 
 // BenchmarkTurns alternates one round in turns with one long round. For each cell it prints the throughput in turns as
@@ -35,7 +35,7 @@ func BenchmarkTurns(b *testing.B) {
 	}
 	require.NoError(b, loopbackUp())
 	data := b.TempDir()
-	drivers := map[string]bench.Driver{"embedded": embedded.Driver{}, "wire": wire.Driver{}, "ours": wire.Driver{Clients: true}}
+	drivers := map[string]harness.Driver{"embedded": embedded.Driver{}, "wire": wire.Driver{}, "ours": wire.Driver{Clients: true}}
 	require.NoError(b, addPeers(drivers, nil, false))
 	for name, d := range drivers {
 		if c, ok := d.(io.Closer); ok {
@@ -44,7 +44,7 @@ func BenchmarkTurns(b *testing.B) {
 		}
 	}
 
-	var plans [2]bench.Plan
+	var plans [2]harness.Plan
 	for i, method := range []string{"--budget=1ns", "--reps=1"} {
 		var f runFlags
 		f.declare(pflag.NewFlagSet("run", pflag.ContinueOnError))
@@ -66,7 +66,7 @@ func BenchmarkTurns(b *testing.B) {
 			p := plans[i]
 			p.OutDir = filepath.Join(b.TempDir(), "run")
 			p.Base.Seed = int64(round)
-			st, err := bench.Run(b.Context(), p)
+			st, err := harness.Run(b.Context(), p)
 			require.NoError(b, err)
 			run, err := st.Load()
 			require.NoError(b, err)

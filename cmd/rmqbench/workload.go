@@ -15,9 +15,9 @@ import (
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 
-	"rmq/bench"
 	"rmq/cmd/internal/yamldocs"
 	"rmq/internal/base/config"
+	"rmq/internal/bench/harness"
 	"rmq/internal/measure/factor"
 	"rmq/internal/measure/shape"
 )
@@ -224,15 +224,15 @@ func (w *ombWorkload) set(fl *pflag.FlagSet) (notes []string, err error) {
 	producers := w.Topics * w.Producers
 	put("label", w.Name)
 	put("topics", strconv.Itoa(w.Topics))
-	if put("queues", strconv.Itoa(min(w.Partitions, bench.MaxQueues))) && w.Partitions > bench.MaxQueues {
+	if put("queues", strconv.Itoa(min(w.Partitions, harness.MaxQueues))) && w.Partitions > harness.MaxQueues {
 		note("partitionsPerTopic", w.Partitions,
-			fmt.Sprintf("%d queues a topic, which is the most; --topics adds more", bench.MaxQueues))
+			fmt.Sprintf("%d queues a topic, which is the most; --topics adds more", harness.MaxQueues))
 	}
 	put("size", w.sizes)
-	applied := put("producers", strconv.Itoa(min(producers, bench.MaxOutstanding)))
-	if applied && producers > bench.MaxOutstanding {
+	applied := put("producers", strconv.Itoa(min(producers, harness.MaxOutstanding)))
+	if applied && producers > harness.MaxOutstanding {
 		note("producersPerTopic", w.Producers,
-			fmt.Sprintf("%d producers in all, which is the most", bench.MaxOutstanding))
+			fmt.Sprintf("%d producers in all, which is the most", harness.MaxOutstanding))
 	}
 
 	put("warmup", strconv.Itoa(w.WarmupDurationMinutes)+"m")
@@ -246,7 +246,7 @@ func (w *ombWorkload) set(fl *pflag.FlagSet) (notes []string, err error) {
 		put("rate", strconv.Itoa(w.Rate))
 	} else {
 		// The clients of the OpenMessaging Benchmark have many messages in flight.
-		window := max(1, bench.DefaultOpenWindow/producers)
+		window := max(1, harness.DefaultOpenWindow/producers)
 		put("window", strconv.Itoa(window))
 		if put("rate", "max") {
 			note("producerRate", w.Rate, "full speed, whether or not consumers keep up")
@@ -295,7 +295,7 @@ func (w *ombWorkload) set(fl *pflag.FlagSet) (notes []string, err error) {
 	}
 
 	consumers := w.Topics * w.Consumers
-	most := max(1, bench.MaxConsumers/w.Subscriptions)
+	most := max(1, harness.MaxConsumers/w.Subscriptions)
 	applied = put("consumers", strconv.Itoa(min(consumers, most)))
 	if applied && consumers > most {
 		note("consumerPerSubscription", w.Consumers, fmt.Sprintf("%d consumers in each group follow all topics", most))

@@ -141,7 +141,7 @@ func TestNoRightsForOthers(t *testing.T) {
 	open := regexp.MustCompile(`(Mkdir|OpenFile|Open|Write)\w*\(.*, 0o?[0-7]{2}[1-7]\b|os\.Create\(|ModePerm`)
 	require.Regexp(t, open, "fs.MkdirAll(dir, 0o755)")
 	for _, name := range programs(t) {
-		if under(name, "bench", "internal/bench", "cmd/rmqbench", "results", "test", "tools", "examples", "cmd/mqadmin/man.go", "internal/lab",
+		if under(name, "bench", "internal/bench", "cmd/rmqbench", "internal/measure/results", "internal/measure/report", "test", "tools", "examples", "cmd/mqadmin/man.go", "internal/lab",
 			"internal/lab/crashtest", "internal/base/vfs/powercut", "internal/base/vfs/vfstest", "engine/internal/enginetest", "replication/conformance") {
 			continue
 		}

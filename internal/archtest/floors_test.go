@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -20,24 +21,17 @@ var floors = [][]string{
 	{"internal/server", "auth", "message", "remoting"},
 	{"internal/disk"},
 	{"internal/wire", "engine"},
-	{"internal/storeevents", "client", "namesrv", "replication"},
+	{"internal/storeevents", "internal/namesrv", "client", "replication"},
 	{"internal/replica", "internal/measure"},
-	{"broker", "results"},
+	{"internal/broker"},
 	{"internal/front", "internal/lab"},
-	{"bench", "rmqtest"},
-	{"internal/bench"},
+	{"internal/bench", "broker", "namesrv", "results", "rmqtest"},
+	{"bench"},
 	{"cmd"},
 }
 
-// brokerOrder lists the packages below broker/internal. They share the floor of the broker, and each imports only those
-// before it. A package that is not listed comes after them all: it needs a place once another one imports it. None can
-// hold the Broker, which imports them.
-var brokerOrder = strings.Fields(`
-	tablelog timer transaction pop lite tier
-	reject names fair shardmap stats conf resend revive node metrics rpc longpoll feature budget
-	tables metadata register clients clocks delay pull receive produce progress reconfig tiering storage slave admin monitor convert restore`)
-
-// engineOrder is the same for engine/internal, so that no part can know the Store.
+// engineOrder lists the packages below engine/internal. Each imports only those before it, so that no part can know the
+// Store. A package that is not listed comes after them all: it needs a place once another one imports it.
 var engineOrder = strings.Fields(`mappedfile logmap disk layout frame keyindex queue commit commitlog repair`)
 
 // raftlogOrder is the same for internal/replica/raftlog/internal, so that no part can know the Node.
@@ -45,7 +39,7 @@ var raftlogOrder = strings.Fields(`gate serverid leadership meter storage transp
 
 // placeOf returns the package that p is a part of, and the place of p in its order. That package itself comes last.
 func placeOf(p string) (whole string, place int) {
-	for whole, order := range map[string][]string{"rmq/broker": brokerOrder, "rmq/engine": engineOrder, "rmq/internal/replica/raftlog": raftlogOrder} {
+	for whole, order := range map[string][]string{"rmq/engine": engineOrder, "rmq/internal/replica/raftlog": raftlogOrder} {
 		name, part := strings.CutPrefix(p, whole+"/internal/")
 		switch i := slices.Index(order, name); {
 		case p == whole:
@@ -59,8 +53,24 @@ func placeOf(p string) (whole string, place int) {
 	return "", -1
 }
 
+const brokerRoot = "rmq/internal/broker"
+
+// brokerComplaint returns why a package of the broker must not reach another, or "". The core imports no add-on, add-ons meet
+// only in the root, and only the root imports operations.
+func brokerComplaint(p, dep string) string {
+	room, _, _ := strings.Cut(strings.TrimPrefix(p, brokerRoot+"/addon/"), "/")
+	switch {
+	case p == brokerRoot || !under(p, brokerRoot) || !under(dep, brokerRoot) || under(dep, brokerRoot+"/core"):
+	case under(p, brokerRoot+"/core"):
+		return "the core imports only the core"
+	case under(p, brokerRoot+"/addon") && !under(dep, brokerRoot+"/addon/"+room):
+		return "an add-on imports only the core and its own room"
+	}
+	return ""
+}
+
 // testOnly are rooms that no program links.
-var testOnly = []string{"rmq/cmd/internal/helptest", "rmq/engine/internal/enginetest", "rmq/broker/internal/brokertest", "rmq/internal/archtest", "rmq/internal/base/virtualtime", "rmq/internal/server/certs/certtest", "rmq/internal/lab/crashtest", "rmq/internal/lab/labtest", "rmq/internal/lab/sim", "rmq/internal/disk/objectstore/s3test", "rmq/internal/base/vfs/powercut", "rmq/internal/base/vfs/vfstest", "rmq/replication/conformance", "rmq/internal/replica/raftlog/internal/raftlogtest", "rmq/internal/lab/resultstest", "rmq/test"}
+var testOnly = []string{"rmq/cmd/internal/helptest", "rmq/engine/internal/enginetest", "rmq/internal/broker/brokertest", "rmq/internal/archtest", "rmq/internal/base/virtualtime", "rmq/internal/server/certs/certtest", "rmq/internal/lab/crashtest", "rmq/internal/lab/labtest", "rmq/internal/lab/sim", "rmq/internal/disk/objectstore/s3test", "rmq/internal/base/vfs/powercut", "rmq/internal/base/vfs/vfstest", "rmq/replication/conformance", "rmq/internal/replica/raftlog/internal/raftlogtest", "rmq/internal/lab/resultstest", "rmq/internal/lab/script", "rmq/internal/lab/virtual", "rmq/internal/lab/migration", "rmq/test"}
 
 // never are packages that must not be reached by any detour, though the floors would allow it.
 var never = map[string][]string{
@@ -82,17 +92,17 @@ var never = map[string][]string{
 	"rmq/engine":                     {"github.com/spf13", "github.com/HdrHistogram", "net/http"},
 	"rmq/engine/storetool":           {"github.com/spf13", "net/http"},
 	"rmq/internal/wire/remoting":     {"rmq/engine", "rmq/internal/base/vfs", "github.com/spf13", "net/http"},
-	"rmq/client":                     {"rmq/engine", "rmq/broker", "rmq/namesrv", "github.com/spf13", "net/http"},
-	"rmq/replication":                {"rmq/remoting", "rmq/internal/wire/remoting", "rmq/client", "rmq/broker", "rmq/namesrv", "github.com/spf13", "net/http"},
-	"rmq/results":                    {"rmq/engine", "rmq/internal/disk/format", "rmq/bench", "rmq/message", "net/http"},
-	"rmq/results/report":             {"rmq/engine", "rmq/internal/disk/format", "rmq/bench", "rmq/message", "net/http"},
-	"rmq/broker":                     {"rmq/namesrv", "rmq/client", "rmq/bench", "rmq/results", "github.com/spf13"},
-	"rmq/namesrv":                    {"rmq/engine", "rmq/broker", "rmq/replication", "github.com/spf13"},
-	"rmq/bench":                      {"rmq/engine", "rmq/broker", "rmq/client"},
+	"rmq/client":                     {"rmq/engine", "rmq/internal/broker", "rmq/internal/namesrv", "github.com/spf13", "net/http"},
+	"rmq/replication":                {"rmq/remoting", "rmq/internal/wire/remoting", "rmq/client", "rmq/internal/broker", "rmq/internal/namesrv", "github.com/spf13", "net/http"},
+	"rmq/internal/measure/results":   {"rmq/engine", "rmq/internal/disk/format", "rmq/internal/bench/harness", "rmq/message", "net/http"},
+	"rmq/internal/measure/report":    {"rmq/engine", "rmq/internal/disk/format", "rmq/internal/bench/harness", "rmq/message", "net/http"},
+	"rmq/internal/broker":            {"rmq/internal/namesrv", "rmq/client", "rmq/internal/bench/harness", "rmq/internal/measure/results", "github.com/spf13"},
+	"rmq/internal/namesrv":           {"rmq/engine", "rmq/internal/broker", "rmq/replication", "github.com/spf13"},
+	"rmq/internal/bench/harness":     {"rmq/engine", "rmq/internal/broker", "rmq/client"},
 	"rmq/internal/bench/probe":       {"rmq/engine", "rmq/message", "rmq/internal/base/vfs"},
 
-	"rmq/internal/replica/ha":                          {"rmq/internal/wire", "rmq/remoting", "rmq/client", "rmq/namesrv"},
-	"rmq/internal/replica/raftlog":                     {"rmq/internal/wire", "rmq/remoting", "rmq/client", "rmq/namesrv"},
+	"rmq/internal/replica/ha":                          {"rmq/internal/wire", "rmq/remoting", "rmq/client", "rmq/internal/namesrv"},
+	"rmq/internal/replica/raftlog":                     {"rmq/internal/wire", "rmq/remoting", "rmq/client", "rmq/internal/namesrv"},
 	"rmq/internal/replica/ha/internal/role":            {"rmq/engine", "rmq/internal/base/run", "net"},
 	"rmq/internal/replica/raftlog/internal/leadership": {"rmq", "github.com", "net", "context"},
 }
@@ -107,7 +117,7 @@ var only = map[string][]string{
 	"github.com/rabbitmq":      {"rmq/internal/bench/driver/rabbitmq", "rmq/cmd/rmqbench"},
 	"github.com/Azure":         {"rmq/internal/bench/driver/artemis", "rmq/cmd/rmqbench"},
 	"github.com/hanwen":        {"rmq/internal/lab/drive", "rmq/cmd/rmqbench"},
-	"github.com/olekukonko":    {"rmq/internal/measure/texttable", "rmq/internal/measure/page", "rmq/results/report", "rmq/internal/lab/fault/report", "rmq/cmd/rmqbench"},
+	"github.com/olekukonko":    {"rmq/internal/measure/texttable", "rmq/internal/measure/page", "rmq/internal/measure/report", "rmq/results/report", "rmq/internal/lab/fault/report", "rmq/cmd/rmqbench"},
 }
 
 // neverDirect are imports that must not stand in the files of a package, though something below it
@@ -165,6 +175,9 @@ func complaints(p pkg) []string {
 				bad = append(bad, fmt.Sprintf("%s (floor %d) reaches %s (floor %d)", p.path, floor, dep, f))
 			}
 		}
+		if why := brokerComplaint(p.path, dep); why != "" {
+			bad = append(bad, fmt.Sprintf("%s reaches %s: %s", p.path, dep, why))
+		}
 		for module, users := range only {
 			if under(dep, module) && !under(p.path, users...) {
 				bad = append(bad, fmt.Sprintf("%s must not reach %s, which is for %s", p.path, dep, users[0]))
@@ -204,7 +217,7 @@ func TestFloors(t *testing.T) {
 
 // Proves that the roots of the broker and of raftlog only assemble: a feature belongs in a package of its own.
 func TestRootsAreThin(t *testing.T) {
-	lines := map[string]int{"broker": 0, "internal/replica/raftlog": 0}
+	lines := map[string]int{"internal/broker": 0, "internal/replica/raftlog": 0}
 	for _, name := range programs(t) {
 		if _, ok := lines[path.Dir(name)]; ok {
 			text, err := os.ReadFile(path.Join(root, name))
@@ -225,20 +238,21 @@ func TestFloorsNoticesEachKind(t *testing.T) {
 		want string
 	}{
 		{pkg{path: "rmq/message", deps: []string{"rmq/internal/base/binenc"}}, ""},
-		{pkg{path: "rmq/bench/driver/embedded", deps: []string{"rmq/engine", "rmq/bench"}}, ""},
-		{pkg{path: "rmq/broker/internal/core/pull", deps: []string{"rmq/broker/internal/core/node"}}, ""},
-		{pkg{path: "rmq/broker/internal/core/node", deps: []string{"rmq/broker/internal/core/pull"}}, "comes after it"},
-		{pkg{path: "rmq/broker/internal/newpart", deps: []string{"rmq/broker/internal/ops/admin"}}, ""},
-		{pkg{path: "rmq/broker/internal/ops/admin", deps: []string{"rmq/broker/internal/newpart"}}, "comes after it"},
-		{pkg{path: "rmq/broker/internal/newpart", deps: []string{"rmq/broker/internal/another"}}, "comes after it"},
+		{pkg{path: "rmq/bench/driver/embedded", deps: []string{"rmq/engine", "rmq/internal/bench/harness"}}, ""},
+		{pkg{path: "rmq/internal/broker/addon/delay", deps: []string{"rmq/internal/broker/core/pull", "rmq/internal/broker/addon/delay/timer"}}, ""},
+		{pkg{path: "rmq/internal/broker/ops/convert", deps: []string{"rmq/internal/broker/addon/delay"}}, ""},
+		{pkg{path: "rmq/internal/broker/core/pull", deps: []string{"rmq/internal/broker/addon/delay"}}, "the core imports only"},
+		{pkg{path: "rmq/internal/broker/core/pull", deps: []string{"rmq/internal/broker/ops/admin"}}, "the core imports only"},
+		{pkg{path: "rmq/internal/broker/addon/txn", deps: []string{"rmq/internal/broker/addon/delay"}}, "its own room"},
+		{pkg{path: "rmq/internal/broker/addon/txn", deps: []string{"rmq/internal/broker/ops/admin"}}, "its own room"},
 		{pkg{path: "rmq/newroom"}, "stands on no floor"},
 		{pkg{path: "rmq/internal/newroom"}, "stands on no floor"},
 		{pkg{path: "rmq/internal/disk/newroom", deps: []string{"rmq/internal/disk/gather", "rmq/message"}}, ""},
 		{pkg{path: "rmq/internal/disk/newroom", deps: []string{"rmq/engine"}}, "(floor 2) reaches rmq/engine (floor 3)"},
 		{pkg{path: "rmq/engine/internal/queue", deps: []string{"rmq/engine/internal/repair"}}, "after it in engineOrder"},
-		{pkg{path: "rmq/engine", deps: []string{"rmq/results"}}, "(floor 3) reaches rmq/results (floor 6)"},
-		{pkg{path: "rmq/results", deps: []string{"rmq/internal/disk/format"}}, "must not reach rmq/internal/disk/format"},
-		{pkg{path: "rmq/bench", deps: []string{"rmq/engine"}}, "must not reach rmq/engine"},
+		{pkg{path: "rmq/engine", deps: []string{"rmq/internal/measure/results"}}, "(floor 3) reaches rmq/internal/measure/results (floor 5)"},
+		{pkg{path: "rmq/internal/measure/results", deps: []string{"rmq/internal/disk/format"}}, "must not reach rmq/internal/disk/format"},
+		{pkg{path: "rmq/internal/bench/harness", deps: []string{"rmq/engine"}}, "must not reach rmq/engine"},
 		{pkg{path: "rmq/engine", deps: []string{"github.com/spf13/pflag"}}, "must not reach github.com/spf13/pflag"},
 		{pkg{path: "rmq/cmd/rmqbench", deps: []string{"rmq/internal/lab/crashtest"}}, "for tests"},
 		{pkg{path: "rmq/cmd/mqbroker", deps: []string{"github.com/nats-io/nats.go"}}, "which is for rmq/internal/bench/driver/nats"},
@@ -252,4 +266,27 @@ func TestFloorsNoticesEachKind(t *testing.T) {
 		}
 		require.Contains(t, got, c.want)
 	}
+}
+
+// Proves that in the broker only package lead reads the status of the log. The root hands it to programs unread.
+func TestOnlyLeadReadsStatus(t *testing.T) {
+	reads := regexp.MustCompile(`replication\.(Status|Info|ParseInfo)\b|\.Status\(\)`)
+	passes := []string{
+		"func (b *Broker) Replication() replication.Status {",
+		"return b.lead.Status()",
+	}
+	readers := map[string]bool{}
+	for _, name := range programs(t) {
+		if !under(name, "internal/broker") || under(name, "internal/broker/brokertest") {
+			continue
+		}
+		text, err := os.ReadFile(path.Join(root, name))
+		require.NoError(t, err)
+		for line := range strings.Lines(string(text)) {
+			if reads.MatchString(line) && !slices.Contains(passes, strings.TrimSpace(line)) {
+				readers[path.Dir(name)] = true
+			}
+		}
+	}
+	require.Equal(t, map[string]bool{"internal/broker/core/lead": true}, readers)
 }

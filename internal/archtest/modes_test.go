@@ -17,7 +17,7 @@ var testsMode = regexp.MustCompile(`(?m)^.*([rR]epl [!=]= "\w+"|switch [\w.]*[rR
 func TestModesComeFromRegistry(t *testing.T) {
 	require.Regexp(t, testsMode, `if c.Repl == "raft" {`)
 	for _, name := range programs(t) {
-		if name == "broker/internal/core/conf/config_replication.go" { // it turns keys into a mode
+		if name == "internal/broker/core/conf/config_replication.go" { // it turns keys into a mode
 			continue
 		}
 		text, err := os.ReadFile(path.Join(root, name))

@@ -12,7 +12,7 @@ import (
 	"rmq/internal/measure/factor"
 )
 
-var toolkit = regexp.MustCompile(`^(bench|results|cmd/rmqbench|internal/(bench|measure/(factor|page)))/`)
+var toolkit = regexp.MustCompile(`^(bench|results|cmd/rmqbench|internal/(bench|measure/(factor|page|report|results)))/`)
 
 // namesSystems are the files that are about particular systems. A new system needs a line only in the first.
 var namesSystems = regexp.MustCompile("^(" + strings.Join([]string{

@@ -14,9 +14,9 @@ import (
 	"rmq/internal/bench/driver/wire"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/ledger"
+	"rmq/internal/measure/results"
 	"rmq/message"
 	"rmq/replication/modes"
-	"rmq/results"
 )
 
 // scenario is one fault. inject runs under load, and leaves the nodes that it has ended down.

@@ -11,10 +11,10 @@ import (
 	"rmq/internal/bench/driver/wire"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/ledger"
+	"rmq/internal/measure/results"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication/modes"
-	"rmq/results"
 )
 
 const (

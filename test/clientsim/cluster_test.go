@@ -13,15 +13,15 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/broker"
 	"rmq/client"
+	"rmq/internal/broker"
 	"rmq/internal/lab/memnet"
 	"rmq/internal/lab/sim"
+	"rmq/internal/lab/virtual"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
 	"rmq/replication/modes"
-	"rmq/test/virtual"
 )
 
 // cluster is a name server and brokers. Only the goroutine of a scenario changes it.

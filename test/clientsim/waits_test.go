@@ -11,8 +11,8 @@ import (
 	"rmq/client"
 	"rmq/internal/base/vfs"
 	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/lab/virtual"
 	"rmq/remoting/protocol"
-	"rmq/test/virtual"
 )
 
 // slowness is a way in which a broker becomes slow.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker"
 	"rmq/client"
+	"rmq/internal/broker"
 	"rmq/internal/server/quota"
 	"rmq/message"
 	"rmq/remoting/protocol"

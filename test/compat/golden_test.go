@@ -11,12 +11,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
+	"rmq/test/internal/apachestore"
 )
 
 // TestGoldenOpens proves that our engine opens directories which Apache wrote, stopped cleanly or
 // killed, and answers every question as Apache did; and once more after our own clean stop.
 func TestGoldenOpens(t *testing.T) {
-	for _, g := range Goldens {
+	for _, g := range apachestore.Goldens {
 		t.Run(g.Name, func(t *testing.T) {
 			dir, want := g.Load(t)
 			for _, when := range []string{"adopted", "reopened"} {
@@ -25,7 +26,7 @@ func TestGoldenOpens(t *testing.T) {
 					require.Equal(t, when == "adopted", s.Recovery().Adopted)
 					require.Equal(t, when == "reopened" || !g.Killed, s.Recovery().Clean)
 					require.Zero(t, s.Recovery().CutBytes)
-					Check(t, s, want)
+					apachestore.Check(t, s, want)
 					require.NoError(t, s.Close())
 					require.NoFileExists(t, filepath.Join(dir, "abort"))
 				})
@@ -37,13 +38,13 @@ func TestGoldenOpens(t *testing.T) {
 // TestGoldenQueues proves that queues rebuilt from the log of a golden directory are Apache's byte
 // for byte. The killed one had no time to write all of them, so there only the clean one counts.
 func TestGoldenQueues(t *testing.T) {
-	for _, g := range Goldens {
+	for _, g := range apachestore.Goldens {
 		if g.Killed {
 			continue
 		}
 		t.Run(g.Name, func(t *testing.T) {
 			dir, want := g.Load(t)
-			CheckRebuiltQueues(t, g.Sizes, dir, want, false)
+			apachestore.CheckRebuiltQueues(t, g.Sizes, dir, want, false)
 		})
 	}
 }
@@ -51,7 +52,7 @@ func TestGoldenQueues(t *testing.T) {
 // TestGoldenUntouched proves that opening and closing a clean Apache directory leaves its log,
 // queues, index and configuration byte for byte as they were.
 func TestGoldenUntouched(t *testing.T) {
-	for _, g := range Goldens {
+	for _, g := range apachestore.Goldens {
 		if g.Killed {
 			continue
 		}
@@ -92,7 +93,7 @@ func TestFilesMadeButNotSized(t *testing.T) {
 	labtest.Long(t)
 	for _, kind := range []string{"commitlog", "consumequeue/TopicA/0", "consumequeue/TopicNew/0", "index"} {
 		t.Run(kind, func(t *testing.T) {
-			g := Goldens[1]
+			g := apachestore.Goldens[1]
 			require.True(t, g.Killed)
 			dir, want := g.Load(t)
 			made := filepath.Join(dir, kind)
@@ -112,11 +113,11 @@ func TestFilesMadeButNotSized(t *testing.T) {
 			}
 			require.NoError(t, os.WriteFile(filepath.Join(made, name), nil, 0o644))
 			s := g.Sizes.Open(t, dir)
-			Check(t, s, want)
+			apachestore.Check(t, s, want)
 			require.NoError(t, s.Close())
 			s = g.Sizes.Open(t, dir)
 			require.True(t, s.Recovery().Clean)
-			Check(t, s, want)
+			apachestore.Check(t, s, want)
 		})
 	}
 }

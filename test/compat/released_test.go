@@ -19,16 +19,17 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker"
 	"rmq/client"
 	"rmq/engine"
 	"rmq/engine/storetool"
 	"rmq/internal/base/vfs"
+	"rmq/internal/broker"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/measure/report"
+	"rmq/internal/measure/results"
 	"rmq/internal/replica/raftlog"
 	"rmq/message"
-	"rmq/results"
-	"rmq/results/report"
+	"rmq/test/internal/apachestore"
 )
 
 // expected is the file expected.json of a sample: what its writer had been acknowledged.
@@ -158,7 +159,7 @@ func unpack(t *testing.T, file string) (string, *expected) {
 
 func (e *expected) checkEngine(t *testing.T, dir string, clean bool) {
 	t.Helper()
-	s := Sizes{Segment: 16 << 10, QueueFile: 400, Slots: 50, Entries: 100}.Open(t, dir)
+	s := apachestore.Sizes{Segment: 16 << 10, QueueFile: 400, Slots: 50, Entries: 100}.Open(t, dir)
 	require.Equal(t, clean, s.Recovery().Clean)
 	require.GreaterOrEqual(t, len(e.Messages), 80)
 	for _, m := range e.Messages {

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // publishedFigures has, by release and step of its report, figures that the release has published.

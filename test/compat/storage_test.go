@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker"
+	"rmq/internal/broker"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )

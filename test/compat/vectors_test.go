@@ -15,6 +15,7 @@ import (
 
 	"rmq/internal/disk/format"
 	"rmq/message"
+	"rmq/test/internal/apachestore"
 )
 
 // TestVectors proves that hashes, checksums, a record and a message id come out as the Apache
@@ -109,7 +110,7 @@ func checkRecord(t *testing.T, raw []byte) {
 // TestGoldenRecords proves that every record in the logs which Apache wrote parses, passes its
 // checksums, stands at its own offset, and comes out of our encoder byte for byte.
 func TestGoldenRecords(t *testing.T) {
-	for _, g := range Goldens {
+	for _, g := range apachestore.Goldens {
 		t.Run(g.Name, func(t *testing.T) {
 			segments, err := filepath.Glob(filepath.Join(g.Dir(), "commitlog", "*"))
 			require.NoError(t, err)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Proves that the reference names every metric of rmqbench, with its column.

@@ -11,12 +11,12 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker"
 	"rmq/internal/base/config"
 	"rmq/internal/base/vfs"
+	"rmq/internal/broker"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/namesrv"
 	"rmq/internal/server/daemon/keyhelp"
-	"rmq/namesrv"
 )
 
 // program is a server, as far as the page of keys needs it.

@@ -15,10 +15,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
-	"rmq/broker"
 	"rmq/internal/base/version"
+	"rmq/internal/broker"
 	"rmq/internal/lab/cluster"
-	"rmq/namesrv"
+	"rmq/internal/namesrv"
 )
 
 // metric is one that a collector describes.

@@ -15,11 +15,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker"
 	"rmq/internal/base/memory"
 	"rmq/internal/base/version"
+	"rmq/internal/broker"
+	"rmq/internal/namesrv"
 	"rmq/internal/wire/acl"
-	"rmq/namesrv"
 	"rmq/remoting/protocol"
 )
 

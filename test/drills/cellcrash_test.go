@@ -12,8 +12,8 @@ import (
 
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/measure/results"
 	"rmq/remoting/protocol"
-	"rmq/results"
 )
 
 // restart starts a node again and notes how long it took to come up.

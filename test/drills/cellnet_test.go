@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"rmq/internal/lab/cluster"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // F40

@@ -13,14 +13,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/auth"
-	"rmq/broker"
 	"rmq/client"
+	"rmq/internal/broker"
 	"rmq/internal/front/console"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/sim"
+	"rmq/internal/namesrv"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/namesrv"
 	"rmq/remoting/protocol"
 	"rmq/test/internal/access"
 )

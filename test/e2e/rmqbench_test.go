@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // noValidMeasurement is the exit code after a busy machine has spoilt a measurement. Lost messages and early

@@ -14,7 +14,7 @@ import (
 
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 func load(t *testing.T, dir string) *results.Run {

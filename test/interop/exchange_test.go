@@ -17,7 +17,7 @@ import (
 	"rmq/engine/storetool"
 	"rmq/internal/disk/format"
 	"rmq/message"
-	"rmq/test/compat"
+	"rmq/test/internal/apachestore"
 )
 
 // TestApacheWritesCleanStop proves that a directory which Apache stopped cleanly reads the same with
@@ -28,12 +28,12 @@ func TestApacheWritesCleanStop(t *testing.T) {
 		dir := t.TempDir()
 		run := l.run(t, dir, s, seedArg(t), v2(l), propCRC(l), "put="+n(pick(1500, 20000)), "dump")
 		sameAcks(t, run.Puts, run.Dumps[0])
-		compat.CheckRebuiltQueues(t, s, dir, run.Dumps[0], false)
+		apachestore.CheckRebuiltQueues(t, s, dir, run.Dumps[0], false)
 		verify(t, s, dir, false)
 
 		ours := copyDir(t, dir)
 		store := s.Open(t, ours)
-		compat.Check(t, store, run.Dumps[0])
+		apachestore.Check(t, store, run.Dumps[0])
 		w := newWorkload(seed(t), l == store53)
 		for range pick(300, 3000) {
 			w.append(t, store)
@@ -65,24 +65,24 @@ func TestApacheWritesKilled(t *testing.T) {
 			theirs := copyDir(t, dir)
 			run := l.run(t, theirs, s, append(args, "dump")...)
 			store := s.Open(t, copyDir(t, dir))
-			dump := compat.DropTorn(t, store, run.Dumps[0])
+			dump := apachestore.DropTorn(t, store, run.Dumps[0])
 			contains(t, dump, acked)
-			compat.CheckRecovered(t, store, dump)
+			apachestore.CheckRecovered(t, store, dump)
 			require.NoError(t, store.Close())
-			compat.CheckRebuiltQueues(t, s, theirs, dump, true)
+			apachestore.CheckRebuiltQueues(t, s, theirs, dump, true)
 			compared++
 		}
 	})
 }
 
 // onlyOurs checks that our engine opens dir and finds everything that was acked.
-func onlyOurs(t *testing.T, s sizes, dir string, acked []compat.Record) {
+func onlyOurs(t *testing.T, s sizes, dir string, acked []apachestore.Record) {
 	t.Helper()
 	store := s.Open(t, dir)
-	found := &compat.Dump{}
+	found := &apachestore.Dump{}
 	for _, q := range store.Queues() {
 		low, _, _ := store.QueueRange(q.Topic, q.ID)
-		all, err := compat.ReadQueue(store, compat.QueueName{Topic: q.Topic, ID: q.ID}, low)
+		all, err := apachestore.ReadQueue(store, apachestore.QueueName{Topic: q.Topic, ID: q.ID}, low)
 		require.NoError(t, err)
 		found.Records = append(found.Records, all...)
 	}
@@ -115,7 +115,7 @@ func TestOursKilled(t *testing.T) {
 		for range pick(1, 10) {
 			dir := t.TempDir()
 			out := killAfter(t, child(t, childTask{dir, s, seed(t), l == store53}), pick(1500, 12000))
-			run, err := compat.ParseRun(bytes.NewReader(out))
+			run, err := apachestore.ParseRun(bytes.NewReader(out))
 			require.NoError(t, err)
 			verify(t, s, dir, false)
 			sizeFiles(t, l, s, dir, run.Puts)
@@ -129,11 +129,11 @@ func TestOursKilled(t *testing.T) {
 func TestKillsInTurn(t *testing.T) {
 	each(t, func(t *testing.T, l line, s sizes) {
 		dir := t.TempDir()
-		var acked []compat.Record
+		var acked []apachestore.Record
 		for turn := range pick(4, 12) {
 			if turn%2 == 0 {
 				out := killAfter(t, child(t, childTask{dir, s, seed(t), l == store53}), pick(600, 3000))
-				run, err := compat.ParseRun(bytes.NewReader(out))
+				run, err := apachestore.ParseRun(bytes.NewReader(out))
 				require.NoError(t, err)
 				acked = append(acked, run.Puts...)
 			} else {
@@ -146,7 +146,7 @@ func TestKillsInTurn(t *testing.T) {
 }
 
 // sizeFiles starts and stops our engine, as MIGRATING.md advises after a kill, if 4.9 could not open dir otherwise.
-func sizeFiles(t *testing.T, l line, s sizes, dir string, acked []compat.Record) {
+func sizeFiles(t *testing.T, l line, s sizes, dir string, acked []apachestore.Record) {
 	t.Helper()
 	if name := emptyFile(t, dir); name != "" && l == store49 {
 		t.Logf("killed between making and sizing %s, which 4.9 refuses to load", name)
@@ -189,26 +189,26 @@ func TestKilledMakingIndexFile(t *testing.T) {
 
 // oursToApache lets Apache open dir, which our engine wrote last, and append to it. All that we
 // acked must be there, whether we were killed or stopped; on a copy we must answer the same as Apache, before and after its appends.
-func oursToApache(t *testing.T, l line, s sizes, dir string, acked []compat.Record, killed bool) {
+func oursToApache(t *testing.T, l line, s sizes, dir string, acked []apachestore.Record, killed bool) {
 	t.Helper()
 	before := copyDir(t, dir)
 	run := l.run(t, dir, s, seedArg(t), propCRC(l), "dump", "put="+n(200), "dump")
 	contains(t, run.Dumps[1], append(acked, run.Puts...))
 
-	check := compat.Check
+	check := apachestore.Check
 	store := s.Open(t, before)
 	recovered := run.Dumps[0]
 	if killed {
-		check = compat.CheckRecovered
-		recovered = compat.DropTorn(t, store, recovered)
+		check = apachestore.CheckRecovered
+		recovered = apachestore.DropTorn(t, store, recovered)
 	}
 	contains(t, recovered, acked)
 	check(t, store, recovered)
 	require.NoError(t, store.Close())
-	compat.CheckRebuiltQueues(t, s, dir, run.Dumps[1], killed)
-	var holes []compat.Hole
+	apachestore.CheckRebuiltQueues(t, s, dir, run.Dumps[1], killed)
+	var holes []apachestore.Hole
 	if killed {
-		holes = compat.Holes(t, run.Dumps[1], s.Segment)
+		holes = apachestore.Holes(t, run.Dumps[1], s.Segment)
 		t.Logf("Apache has lost keys in %d ranges of the log: %v", len(holes), holes)
 	}
 	verify(t, s, dir, killed && l == store49, holes...)
@@ -272,17 +272,17 @@ func TestHeadOfLogGone(t *testing.T) {
 		run := l.run(t, theirs, s, "dump")
 		require.Equal(t, s.Segment, run.Dumps[0].Min)
 		store := s.Open(t, dir)
-		compat.Check(t, store, run.Dumps[0])
+		apachestore.Check(t, store, run.Dumps[0])
 		require.NoError(t, store.Close())
-		compat.CheckRebuiltQueues(t, s, theirs, run.Dumps[0], true)
+		apachestore.CheckRebuiltQueues(t, s, theirs, run.Dumps[0], true)
 	})
 }
 
 // verify lets the offline store tool check dir, which no process has open. What a kill leaves is a note;
 // a fault is none of that. recovered49 says that 4.9 made queue entries while it recovered: those of
-// the delay queues then hold the hash of the tag (see [compat.CheckRebuiltQueues]). In the holes Apache
-// has lost the keys, see [compat.Holes].
-func verify(t *testing.T, s sizes, dir string, recovered49 bool, holes ...compat.Hole) {
+// the delay queues then hold the hash of the tag (see [apachestore.CheckRebuiltQueues]). In the holes Apache
+// has lost the keys, see [apachestore.Holes].
+func verify(t *testing.T, s sizes, dir string, recovered49 bool, holes ...apachestore.Hole) {
 	t.Helper()
 	store, err := storetool.Open(storetool.Options{
 		Dir: dir, SegmentBytes: s.Segment, QueueFileBytes: s.QueueFile, MaxHashSlots: s.Slots, MaxIndexEntries: s.Entries,
@@ -326,7 +326,7 @@ func each(t *testing.T, f func(*testing.T, line, sizes)) {
 
 // sameAcks checks that the records which a dump found in the queues are those acked, but for the
 // prepared and rolled-back ones, which have no entry.
-func sameAcks(t *testing.T, puts []compat.Record, d *compat.Dump) {
+func sameAcks(t *testing.T, puts []apachestore.Record, d *apachestore.Dump) {
 	t.Helper()
 	require.LessOrEqual(t, len(d.Records), len(puts))
 	require.Greater(t, len(d.Records), len(puts)*9/10)
@@ -334,9 +334,9 @@ func sameAcks(t *testing.T, puts []compat.Record, d *compat.Dump) {
 }
 
 // contains checks that every acked record that a queue should hold is in the dump.
-func contains(t *testing.T, d *compat.Dump, acked []compat.Record) {
+func contains(t *testing.T, d *apachestore.Dump, acked []apachestore.Record) {
 	t.Helper()
-	byPos := map[int64]compat.Record{}
+	byPos := map[int64]apachestore.Record{}
 	for _, r := range d.Records {
 		byPos[r.Pos] = r
 	}

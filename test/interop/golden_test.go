@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/test/compat"
+	"rmq/test/internal/apachestore"
 )
 
 var regenerate = flag.Bool("regenerate", false, "write the sample directories of test/compat again")
@@ -21,7 +21,7 @@ var regenerate = flag.Bool("regenerate", false, "write the sample directories of
 // TestGoldens proves that the sample directories which package compat holds are still what Apache
 // would answer; with -regenerate it lets Apache write them again.
 func TestGoldens(t *testing.T) {
-	for _, g := range compat.Goldens {
+	for _, g := range apachestore.Goldens {
 		t.Run(g.Name, func(t *testing.T) {
 			l := store49
 			if g.Name[len("apache-")] == '5' {
@@ -40,7 +40,7 @@ func TestGoldens(t *testing.T) {
 					l.run(t, dir, g.Sizes, append(args, "put=320")...)
 				}
 				require.NoError(t, os.RemoveAll(filepath.Join(at, g.Dir())))
-				require.NoError(t, compat.CopyDir(dir, filepath.Join(at, g.Dir())))
+				require.NoError(t, apachestore.CopyDir(dir, filepath.Join(at, g.Dir())))
 			}
 			cmd := l.command(t, copyDir(t, filepath.Join(at, g.Dir())), g.Sizes, append(args, "dump")...)
 			answers, err := cmd.Output()

@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
-	"rmq/test/compat"
+	"rmq/test/internal/apachestore"
 )
 
 // line is a release line of the Apache store, by the name of its folder in java/target.
@@ -32,7 +32,7 @@ const (
 var lines = []line{store49, store53}
 
 // sizes are the file sizes of one directory, the same for both sides.
-type sizes = compat.Sizes
+type sizes = apachestore.Sizes
 
 // small makes every file roll many times; roomy holds each queue in one file; with longIndex an
 // index file outlasts many segments, so that a recovery which begins late must not forget keys.
@@ -80,13 +80,13 @@ func (l line) command(t *testing.T, dir string, s sizes, args ...string) *exec.C
 }
 
 // run opens dir with the Apache store, does the actions, and stops it the clean way.
-func (l line) run(t *testing.T, dir string, s sizes, args ...string) *compat.Run {
+func (l line) run(t *testing.T, dir string, s sizes, args ...string) *apachestore.Run {
 	t.Helper()
 	cmd := l.command(t, dir, s, args...)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	require.NoError(t, cmd.Run(), "%s %v\n%s", l, args, &stderr)
-	run, err := compat.ParseRun(&stdout)
+	run, err := apachestore.ParseRun(&stdout)
 	require.NoError(t, err)
 	require.True(t, run.Stopped, "%s did not stop\n%s", l, &stderr)
 	for _, d := range run.Dumps {
@@ -126,10 +126,10 @@ func killAfter(t *testing.T, cmd *exec.Cmd, n int) []byte {
 }
 
 // killed lets the Apache store write to dir until n lines of acks have come, then kills it.
-func (l line) killed(t *testing.T, dir string, s sizes, n int, args ...string) []compat.Record {
+func (l line) killed(t *testing.T, dir string, s sizes, n int, args ...string) []apachestore.Record {
 	t.Helper()
 	out := killAfter(t, l.command(t, dir, s, append(args, "forever")...), n)
-	run, err := compat.ParseRun(bytes.NewReader(out))
+	run, err := apachestore.ParseRun(bytes.NewReader(out))
 	require.NoError(t, err)
 	require.FileExists(t, filepath.Join(dir, "abort"))
 	return run.Puts
@@ -139,7 +139,7 @@ func (l line) killed(t *testing.T, dir string, s sizes, n int, args ...string) [
 func copyDir(t *testing.T, from string) string {
 	t.Helper()
 	to := t.TempDir()
-	require.NoError(t, compat.CopyDir(from, to))
+	require.NoError(t, apachestore.CopyDir(from, to))
 	return to
 }
 

@@ -20,7 +20,7 @@ import (
 
 	"rmq/engine"
 	"rmq/message"
-	"rmq/test/compat"
+	"rmq/test/internal/apachestore"
 )
 
 // workload appends a seeded mix of messages with our engine, of the same kinds as the Java one.
@@ -29,7 +29,7 @@ type workload struct {
 	newer  bool // some topics are long
 	n      int
 	buf    []byte
-	acked  []compat.Record
+	acked  []apachestore.Record
 }
 
 func newWorkload(seed int64, newer bool) *workload {
@@ -119,7 +119,7 @@ func (w *workload) appendTo(ctx context.Context, s *engine.Store) error {
 	for i, rest := 0, w.buf; i < count; i++ {
 		size := int64(binary.BigEndian.Uint32(rest))
 		rest = rest[size:]
-		w.acked = append(w.acked, compat.Record{
+		w.acked = append(w.acked, apachestore.Record{
 			Topic: m.Topic, Queue: m.QueueID, Offset: r.QueueOffset + int64(i), Pos: pos,
 			StoreTime: r.StoreTime, NoEntry: noEntry, ID: offsetID(m.StoreHost, pos),
 		})
@@ -236,7 +236,7 @@ func runChild(text string) error {
 		for _, r := range w.acked {
 			if err := enc.Encode(struct {
 				Op string `json:"op"`
-				compat.Record
+				apachestore.Record
 			}{"put", r}); err != nil {
 				return err
 			}

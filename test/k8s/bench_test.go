@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // benchInPods runs a matrix of rmqbench in the chart's pods for it, as docs/BENCHMARKING.md has it.

@@ -17,8 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
-	"rmq/broker"
-	"rmq/namesrv"
+	"rmq/internal/broker"
+	"rmq/internal/namesrv"
 )
 
 func render(t *testing.T, values string) (string, error) {

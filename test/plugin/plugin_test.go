@@ -12,9 +12,9 @@ import (
 
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/measure/results"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
-	"rmq/results"
 )
 
 const example = "../../examples/chain"

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"rmq/internal/lab/ledger"
+	"rmq/internal/lab/virtual"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
-	"rmq/test/virtual"
 )
 
 const (

@@ -13,11 +13,11 @@ import (
 	"strings"
 	"time"
 
-	"rmq/broker"
 	"rmq/engine/storetool"
 	"rmq/internal/base/vfs"
+	"rmq/internal/broker"
+	"rmq/internal/lab/virtual"
 	"rmq/remoting/protocol"
-	"rmq/test/virtual"
 )
 
 // backlog fills four segments, and stops the brokers once they have replicated and uploaded them.

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
+	"rmq/internal/lab/virtual"
 	"rmq/remoting/protocol"
-	"rmq/test/virtual"
 )
 
 // judge lets the fault pass, and fails unless every acknowledged message is delivered: to the consumer group that ran during

@@ -16,7 +16,7 @@ import (
 	"rmq/internal/base/vfs"
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/sim"
-	"rmq/test/virtual"
+	"rmq/internal/lab/virtual"
 )
 
 const (

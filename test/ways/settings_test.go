@@ -17,8 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/auth"
-	"rmq/broker"
 	"rmq/client"
+	"rmq/internal/broker"
 	"rmq/internal/front/proxy"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/sim"

@@ -15,7 +15,7 @@ import (
 
 	"rmq/internal/bench/driver/exec"
 	"rmq/internal/bench/driver/peer"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 func main() {

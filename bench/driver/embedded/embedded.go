@@ -10,23 +10,23 @@ import (
 	"strconv"
 	"time"
 
-	"rmq/bench"
 	"rmq/engine"
 	"rmq/internal/base/run"
 	"rmq/internal/base/vfs"
+	"rmq/internal/bench/harness"
 	"rmq/internal/disk/sendtime"
 	"rmq/internal/lab/brokerkeys"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/repeat"
 	"rmq/internal/measure/factor"
+	"rmq/internal/measure/results"
 	"rmq/internal/storeevents"
 	"rmq/message"
 	"rmq/replication"
 	"rmq/replication/modes"
-	"rmq/results"
 )
 
-// Driver implements [bench.Driver]. The zero value uses the real file system and the engine's
+// Driver implements [harness.Driver]. The zero value uses the real file system and the engine's
 // defaults.
 type Driver struct {
 	// Options, if set, may change the options of a store before it is opened.
@@ -37,12 +37,12 @@ type Driver struct {
 func (Driver) Name() string { return "embedded" }
 
 // Abilities declares Turn.
-func (Driver) Abilities() bench.DriverAbilities {
-	return bench.DriverAbilities{Turn: func(results.Cell) time.Duration { return 100 * time.Millisecond }}
+func (Driver) Abilities() harness.DriverAbilities {
+	return harness.DriverAbilities{Turn: func(results.Cell) time.Duration { return 100 * time.Millisecond }}
 }
 
 // Open opens a new store and waits until its first segments are ready.
-func (d Driver) Open(ctx context.Context, c bench.Config) (bench.Session, error) {
+func (d Driver) Open(ctx context.Context, c harness.Config) (harness.Session, error) {
 	flush, err := engine.ParseFlushMode(c.Cell.Flush)
 	if err != nil {
 		return nil, err
@@ -71,7 +71,7 @@ func (d Driver) Open(ctx context.Context, c bench.Config) (bench.Session, error)
 	if d.Options != nil {
 		d.Options(&o)
 	}
-	if c.Cell.Extra["path"] == bench.PathLog {
+	if c.Cell.Extra["path"] == harness.PathLog {
 		o.DispatchDisabled = true
 		o.IndexDisabled = true
 	}
@@ -112,7 +112,7 @@ func listener(event func(kind, detail string, took time.Duration)) engine.EventL
 	return storeevents.Listener(event)
 }
 
-// session implements [bench.Session].
+// session implements [harness.Session].
 type session struct {
 	opts   engine.Options
 	topics []string
@@ -127,14 +127,14 @@ type session struct {
 	seen  sendtime.Cursor
 }
 
-func (s *session) Abilities() (can bench.SessionAbilities) {
+func (s *session) Abilities() (can harness.SessionAbilities) {
 	if s.copies != nil {
 		can.CaughtUp = s.copies.caughtUp
 	}
 	can.Events = s.events
 	can.Neighbour = s.Sender
 	if !s.opts.DispatchDisabled {
-		can.Next = func(bench.Config) error { return nil }
+		can.Next = func(harness.Config) error { return nil }
 	}
 	return can
 }
@@ -142,17 +142,17 @@ func (s *session) Abilities() (can bench.SessionAbilities) {
 // slot is the engine's side of one message in flight.
 type slot struct {
 	a  engine.Append
-	op *bench.Op
+	op *harness.Op
 }
 
-// sender implements [bench.Sender].
+// sender implements [harness.Sender].
 type sender struct {
 	watch  *stopwatch
 	slots  []slot
 	vector []*engine.Append
 }
 
-func (s *session) Sender(ops []*bench.Op) (bench.Sender, error) {
+func (s *session) Sender(ops []*harness.Op) (harness.Sender, error) {
 	if s.opts.DispatchDisabled {
 		return s.readySender(ops), nil
 	}
@@ -176,7 +176,7 @@ func (s *session) Sender(ops []*bench.Op) (bench.Sender, error) {
 	return n, nil
 }
 
-func (n *sender) Encode(op *bench.Op, m *message.Message) (int, error) {
+func (n *sender) Encode(op *harness.Op, m *message.Message) (int, error) {
 	a := &n.slots[op.Slot].a
 	m.CRCSlot = true // as a broker stores it
 	rec, err := message.AppendRecord(a.Record[:0], m)
@@ -187,7 +187,7 @@ func (n *sender) Encode(op *bench.Op, m *message.Message) (int, error) {
 	return len(rec), nil
 }
 
-func (n *sender) Send(ops []*bench.Op) {
+func (n *sender) Send(ops []*harness.Op) {
 	n.vector = n.vector[:0]
 	for _, op := range ops {
 		n.vector = append(n.vector, &n.slots[op.Slot].a)
@@ -195,9 +195,9 @@ func (n *sender) Send(ops []*bench.Op) {
 	n.watch.submit(n.vector)
 }
 
-func (s *session) Counters() bench.Counters {
+func (s *session) Counters() harness.Counters {
 	st := s.log.Stats()
-	c := bench.Counters{
+	c := harness.Counters{
 		LogBytes:      st.RecordBytes,
 		Flushes:       &st.Flushes,
 		Writes:        &st.Writes,
@@ -273,9 +273,9 @@ const (
 	readBytes = 1 << 20 // most bytes of one
 )
 
-// Verify implements [bench.Session]: it closes the store, or the leader's where there are replicas, opens it as after a
+// Verify implements [harness.Session]: it closes the store, or the leader's where there are replicas, opens it as after a
 // restart, and reads every queue by its offsets and the log from end to end. Then it compares the logs of all nodes.
-func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
+func (s *session) Verify(ctx context.Context, a *harness.Auditor) error {
 	o := s.opts
 	o.Events = engine.EventListener{}
 	o.PrepareDisabled = true   // nothing will be appended
@@ -331,7 +331,7 @@ func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
 }
 
 // scan passes the whole log to the auditor.
-func (s *session) scan(ctx context.Context, a *bench.Auditor) error {
+func (s *session) scan(ctx context.Context, a *harness.Auditor) error {
 	end := s.store.Max()
 	take := func(pos int64, r *message.Record) bool {
 		if s.opts.DispatchDisabled {
@@ -352,7 +352,7 @@ func (s *session) scan(ctx context.Context, a *bench.Auditor) error {
 }
 
 // readQueue passes every offset of a queue to the auditor.
-func (s *session) readQueue(ctx context.Context, a *bench.Auditor, q engine.QueueName) error {
+func (s *session) readQueue(ctx context.Context, a *harness.Auditor, q engine.QueueName) error {
 	reader := a.Queue(q.Topic, q.ID)
 	at, end, ok := s.store.QueueRange(q.Topic, q.ID)
 	if !ok {

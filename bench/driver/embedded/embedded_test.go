@@ -11,25 +11,25 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
-	"rmq/bench"
 	"rmq/bench/driver/embedded"
 	"rmq/engine"
 	"rmq/internal/base/vfs"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/labtest"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func smallPlan(t *testing.T, cells []results.Cell, change func(*engine.Options)) bench.Plan {
+func smallPlan(t *testing.T, cells []results.Cell, change func(*engine.Options)) harness.Plan {
 	t.Helper()
-	return bench.Plan{
+	return harness.Plan{
 		Cells: cells, Reps: 1, OutDir: filepath.Join(t.TempDir(), "run"),
-		Base: bench.Workload{
+		Base: harness.Workload{
 			Duration: 3 * time.Second, Warmup: 50 * time.Millisecond, Grace: 10 * time.Second, Seed: 3, Workers: 1,
 			MaxBytes: 8 << 20, SegmentBytes: 1 << 20, Tags: true, Keys: true,
 		},
-		Drivers: map[string]bench.Driver{"embedded": embedded.Driver{Options: func(o *engine.Options) {
+		Drivers: map[string]harness.Driver{"embedded": embedded.Driver{Options: func(o *engine.Options) {
 			o.QueueFileBytes, o.MaxHashSlots, o.MaxIndexEntries = 6000, 1000, 4000
 			if change != nil {
 				change(o)
@@ -50,13 +50,13 @@ func cellOf(flush, write string) results.Cell {
 func TestEmbeddedRun(t *testing.T) {
 	labtest.Long(t)
 	var cells []results.Cell
-	for _, flush := range bench.Flushes {
-		for _, write := range bench.Writes {
+	for _, flush := range harness.Flushes {
+		for _, write := range harness.Writes {
 			cells = append(cells, cellOf(flush, write))
 		}
 	}
 	p := smallPlan(t, cells, nil)
-	st, err := bench.Run(t.Context(), p)
+	st, err := harness.Run(t.Context(), p)
 	require.NoError(t, err)
 	run, err := st.Load()
 	require.NoError(t, err)
@@ -97,7 +97,7 @@ func TestLossIsFound(t *testing.T) {
 	p.Keep, p.DataDir = true, t.TempDir()
 	d := p.Drivers["embedded"]
 	p.Drivers["embedded"] = breaking{d}
-	st, err := bench.Run(t.Context(), p)
+	st, err := harness.Run(t.Context(), p)
 	require.NoError(t, err)
 	run, err := st.Load()
 	require.NoError(t, err)
@@ -120,7 +120,7 @@ func TestNearlyFullDisk(t *testing.T) {
 	labtest.Long(t)
 	cell := cellOf("async", "pwrite")
 	cell.Rate = "max"
-	st, err := bench.Run(t.Context(), smallPlan(t, []results.Cell{cell}, func(o *engine.Options) {
+	st, err := harness.Run(t.Context(), smallPlan(t, []results.Cell{cell}, func(o *engine.Options) {
 		o.FS = full{vfs.OS}
 		o.Retention.Interval = time.Millisecond
 	}))
@@ -133,20 +133,20 @@ func TestNearlyFullDisk(t *testing.T) {
 }
 
 // breaking damages one stored body before the store is verified.
-type breaking struct{ bench.Driver }
+type breaking struct{ harness.Driver }
 
-func (b breaking) Open(ctx context.Context, c bench.Config) (bench.Session, error) {
+func (b breaking) Open(ctx context.Context, c harness.Config) (harness.Session, error) {
 	s, err := b.Driver.Open(ctx, c)
 	return &breakingSession{s, c.Dir}, err
 }
 
 type breakingSession struct {
-	bench.Session
+	harness.Session
 	dir string
 }
 
 // Verify turns one byte in the middle of the first segment.
-func (b *breakingSession) Verify(ctx context.Context, a *bench.Auditor) error {
+func (b *breakingSession) Verify(ctx context.Context, a *harness.Auditor) error {
 	if err := b.Close(); err != nil {
 		return err
 	}
@@ -174,7 +174,7 @@ func TestStoreInUse(t *testing.T) {
 	defer func() { require.NoError(t, s.Close()) }()
 	p := smallPlan(t, []results.Cell{cellOf("async", "pwrite")}, nil)
 	p.DataDir = dir
-	_, err = bench.Run(t.Context(), p)
+	_, err = harness.Run(t.Context(), p)
 	require.ErrorContains(t, err, fmt.Sprintf("in use by process %d", os.Getpid()))
 	require.NoDirExists(t, p.OutDir)
 }

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
-	"rmq/bench"
 	"rmq/engine"
+	"rmq/internal/bench/harness"
 	"rmq/message"
 	"rmq/replication"
 )
@@ -16,7 +16,7 @@ import (
 const readyRecords = 64
 
 // readySender sends records that were encoded beforehand: all are copies of the first message that Encode got. The
-// position of a batch in the log identifies the messages of its records. It implements [bench.Sender].
+// position of a batch in the log identifies the messages of its records. It implements [harness.Sender].
 type readySender struct {
 	watch  *stopwatch
 	slots  []readySlot
@@ -28,11 +28,11 @@ type readySender struct {
 // readySlot carries the messages of a batch. It is the slot of the first of them.
 type readySlot struct {
 	a   engine.Append
-	ops []*bench.Op
+	ops []*harness.Op
 }
 
-// readySender returns the sender of a worker that measures the log alone; see bench.PathLog.
-func (s *session) readySender(ops []*bench.Op) bench.Sender {
+// readySender returns the sender of a worker that measures the log alone; see harness.PathLog.
+func (s *session) readySender(ops []*harness.Op) harness.Sender {
 	n := &readySender{
 		watch: s.newStopwatch(len(ops)),
 		slots: make([]readySlot, len(ops)),
@@ -60,7 +60,7 @@ func stored(err error) bool {
 	return err == nil || errors.Is(err, engine.ErrIndeterminate) || errors.Is(err, replication.ErrNoReplica)
 }
 
-func (n *readySender) Encode(_ *bench.Op, m *message.Message) (int, error) {
+func (n *readySender) Encode(_ *harness.Op, m *message.Message) (int, error) {
 	if n.size > 0 {
 		return n.size, nil
 	}
@@ -76,7 +76,7 @@ func (n *readySender) Encode(_ *bench.Op, m *message.Message) (int, error) {
 	return n.size, nil
 }
 
-func (n *readySender) Send(ops []*bench.Op) {
+func (n *readySender) Send(ops []*harness.Op) {
 	n.vector = n.vector[:0]
 	for part := range slices.Chunk(ops, readyRecords) {
 		sl := &n.slots[part[0].Slot]

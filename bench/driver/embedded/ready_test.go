@@ -5,9 +5,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/labtest"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Proves that the log alone, fed with ready batches, keeps what it acknowledges on every node, that it is all readable
@@ -18,10 +18,10 @@ func TestLogOnly(t *testing.T) {
 	for _, repl := range []string{"none", "async", "sync", "raft"} {
 		c := cellOf("async", "pwrite")
 		c.Repl, c.Rate, c.Topics, c.Keys, c.Window = repl, "max", 1, "uniform", 16
-		c.Extra = map[string]string{"path": bench.PathLog}
+		c.Extra = map[string]string{"path": harness.PathLog}
 		cells = append(cells, c)
 	}
-	st, err := bench.Run(t.Context(), smallPlan(t, cells, nil))
+	st, err := harness.Run(t.Context(), smallPlan(t, cells, nil))
 	require.NoError(t, err)
 	run, err := st.Load()
 	require.NoError(t, err)
@@ -37,7 +37,7 @@ func TestLogOnly(t *testing.T) {
 
 	p := smallPlan(t, cells[:1], nil)
 	p.Cells[0].Topics, p.Cells[0].Driver = 2, "null"
-	_, err = bench.Run(t.Context(), p)
+	_, err = harness.Run(t.Context(), p)
 	require.ErrorContains(t, err, "--topics=1")
 	require.ErrorContains(t, err, "--driver=embedded")
 }

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"rmq/bench"
 	"rmq/engine"
+	"rmq/internal/bench/harness"
 	"rmq/internal/disk/sendtime"
 	"rmq/internal/lab/repeat"
 	"rmq/internal/replica/ha"
@@ -168,15 +168,15 @@ func (c *copies) caughtUp(ctx context.Context) error {
 }
 
 // count returns the progress of the nodes. The bytes that this process writes cannot be split by node.
-func (c *copies) count() *bench.Replicas {
+func (c *copies) count() *harness.Replicas {
 	s := c.lead.Status()
-	r := &bench.Replicas{Unflushed: max(0, s.Written-s.Durable)}
+	r := &harness.Replicas{Unflushed: max(0, s.Written-s.Durable)}
 	for _, p := range s.Peers {
 		r.LagBytes = max(r.LagBytes, p.LagBytes)
 	}
 	if t, ok := c.lead.(replication.Timed); ok {
 		t.Hops().Each(func(name string, h replication.Hop) {
-			r.Hops = append(r.Hops, bench.ReplicaHop{
+			r.Hops = append(r.Hops, harness.ReplicaHop{
 				Name:  name,
 				Count: h.Count,
 				Nanos: h.Nanos,
@@ -184,7 +184,7 @@ func (c *copies) count() *bench.Replicas {
 		})
 	}
 	for i, n := range c.nodes {
-		r.Nodes = append(r.Nodes, bench.ReplicaNode{
+		r.Nodes = append(r.Nodes, harness.ReplicaNode{
 			ID:       fmt.Sprintf("n%d", i),
 			LogBytes: n.Stats().Written,
 			Flushes:  new(n.Stats().Flushes),

@@ -9,10 +9,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/bench"
 	"rmq/engine"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/labtest"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Proves for every replication and flush mode that what nodes in one process acknowledge is in the log of the leader,
@@ -20,14 +20,14 @@ import (
 func TestReplicas(t *testing.T) {
 	labtest.Long(t)
 	var cells []results.Cell
-	for _, flush := range bench.Flushes {
+	for _, flush := range harness.Flushes {
 		for _, repl := range []string{"async", "sync", "raft"} {
 			c := cellOf(flush, "pwrite")
 			c.Repl, c.Rate = repl, "max"
 			cells = append(cells, c)
 		}
 	}
-	st, err := bench.Run(t.Context(), smallPlan(t, cells, nil))
+	st, err := harness.Run(t.Context(), smallPlan(t, cells, nil))
 	require.NoError(t, err)
 	run, err := st.Load()
 	require.NoError(t, err)
@@ -63,7 +63,7 @@ func TestDivergedReplica(t *testing.T) {
 	var dir string
 	p := smallPlan(t, []results.Cell{c}, func(o *engine.Options) { dir = o.Dir })
 	p.Base.Duration = 100 * time.Millisecond
-	p.Progress = func(s bench.Progress) {
+	p.Progress = func(s harness.Progress) {
 		if s.Phase != results.PhaseVerify {
 			return
 		}
@@ -72,6 +72,6 @@ func TestDivergedReplica(t *testing.T) {
 		_, err = f.WriteAt([]byte{0xff}, 16) // the flag of the first record
 		require.NoError(t, errors.Join(err, f.Close()))
 	}
-	_, err := bench.Run(t.Context(), p)
+	_, err := harness.Run(t.Context(), p)
 	require.ErrorContains(t, err, "at position 16,")
 }

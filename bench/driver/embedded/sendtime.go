@@ -5,8 +5,8 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"rmq/bench"
 	"rmq/engine"
+	"rmq/internal/bench/harness"
 	"rmq/internal/disk/sendtime"
 )
 
@@ -39,7 +39,7 @@ func (w *stopwatch) submit(vector []*engine.Append) {
 }
 
 // complete completes the messages of an append. The first one comes last, because it hands the slot back to the worker.
-func (w *stopwatch) complete(a *engine.Append, ops ...*bench.Op) {
+func (w *stopwatch) complete(a *engine.Append, ops ...*harness.Op) {
 	v := w.ofSlot[a.Tag]
 	var t sendtime.Timing
 	timed := a.Err == nil && w.s.times.Complete(&t, sendtime.Send{
@@ -59,7 +59,7 @@ func (w *stopwatch) complete(a *engine.Append, ops ...*bench.Op) {
 	}
 }
 
-// events implements [bench.SessionAbilities].Events, for the node that takes the load.
+// events implements [harness.SessionAbilities].Events, for the node that takes the load.
 func (s *session) events(context.Context) map[string]sendtime.Report {
 	report := s.times.Report(s.seen)
 	report.Leads = true

@@ -6,16 +6,16 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/labtest"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Proves that in every mode the parts of a message add up, and that it has exactly the waits of its mode.
 func TestPartsOfEachMode(t *testing.T) {
 	labtest.Long(t)
 	var cells []results.Cell
-	for _, flush := range bench.Flushes {
+	for _, flush := range harness.Flushes {
 		for _, repl := range []string{"none", "async", "sync", "raft"} {
 			c := cellOf(flush, "pwrite")
 			c.Repl = repl
@@ -27,9 +27,9 @@ func TestPartsOfEachMode(t *testing.T) {
 	p.Base.Warmup = 0
 	p.Base.Duration = 100 * time.Millisecond
 	for _, c := range cells {
-		task := bench.Task{Workload: p.Base, Part: results.PartOpen, RatePerS: 1000, Trial: true}
+		task := harness.Task{Workload: p.Base, Part: results.PartOpen, RatePerS: 1000, Trial: true}
 		task.Workload.Cell = c
-		out, err := task.Run(t.Context(), p.Drivers["embedded"], t.TempDir(), bench.Hooks{})
+		out, err := task.Run(t.Context(), p.Drivers["embedded"], t.TempDir(), harness.Hooks{})
 		require.NoError(t, err)
 		require.NotNil(t, out.Result.Breakdown, c.ID())
 

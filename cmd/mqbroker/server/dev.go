@@ -8,11 +8,11 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"rmq/broker"
 	"rmq/cmd/internal/process"
 	"rmq/internal/base/config"
 	"rmq/internal/base/host"
 	"rmq/internal/base/vfs"
+	"rmq/internal/broker"
 	"rmq/internal/front/proxy"
 	"rmq/internal/front/scratch"
 )

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"rmq/broker"
 	"rmq/cmd/internal/process"
+	"rmq/internal/broker"
 	"rmq/internal/server/daemon"
 )
 

@@ -12,10 +12,10 @@ import (
 	"sync"
 	"time"
 
-	"rmq/broker"
 	"rmq/internal/base/vfs"
 	"rmq/internal/base/vfs/powercut"
 	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/broker"
 )
 
 // withFaults adds the faults that a test selects with environment variables:

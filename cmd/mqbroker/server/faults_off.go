@@ -2,7 +2,7 @@
 
 package server
 
-import "rmq/broker"
+import "rmq/internal/broker"
 
 // withFaults leaves the options as they are. Builds with the tag faults, which are for tests, have their own.
 func withFaults(o broker.Options) (broker.Options, error) {

@@ -9,10 +9,10 @@ import (
 	"path/filepath"
 	"slices"
 
-	"rmq/broker"
 	"rmq/cmd/internal/process"
 	"rmq/internal/base/config"
 	"rmq/internal/base/vfs"
+	"rmq/internal/broker"
 	"rmq/internal/server/reach"
 )
 

@@ -1,8 +1,8 @@
 package server
 
 import (
-	"rmq/broker"
 	"rmq/cmd/internal/process"
+	"rmq/internal/broker"
 	"rmq/internal/server/daemon/keyhelp"
 )
 

@@ -14,9 +14,9 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"rmq/broker"
 	"rmq/cmd/internal/process"
 	"rmq/internal/base/config"
+	"rmq/internal/broker"
 	"rmq/internal/server/daemon"
 )
 

@@ -19,15 +19,15 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"rmq/broker"
 	"rmq/cmd/internal/process"
 	"rmq/engine"
 	"rmq/internal/base/config"
 	"rmq/internal/base/memory"
+	"rmq/internal/broker"
 	"rmq/internal/front/companion"
 	"rmq/internal/front/proxy"
+	"rmq/internal/namesrv"
 	"rmq/internal/server/daemon"
-	"rmq/namesrv"
 	"rmq/replication/modes"
 )
 

@@ -9,8 +9,8 @@ import (
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/ledger"
 	"rmq/internal/measure/nextack"
+	"rmq/internal/measure/results"
 	"rmq/internal/wire/remoting"
-	"rmq/results"
 )
 
 // audit records the fate of the messages, once the load has ended.

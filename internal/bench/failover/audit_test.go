@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/ledger"
+	"rmq/internal/measure/results"
 	"rmq/internal/measure/stream"
-	"rmq/results"
 )
 
 // audited returns a run of two clients that each sent 5,000 messages, one a millisecond. Its trial has those from 1,000

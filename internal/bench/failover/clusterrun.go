@@ -15,8 +15,8 @@ import (
 	"rmq/internal/lab/ledger"
 	"rmq/internal/lab/repeat"
 	"rmq/internal/lab/running"
+	"rmq/internal/measure/results"
 	"rmq/internal/wire/remoting"
-	"rmq/results"
 )
 
 // clusterRun is one cluster from its start to its audit.

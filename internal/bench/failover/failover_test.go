@@ -8,11 +8,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/bench"
 	"rmq/internal/bench/driver/wire"
 	"rmq/internal/bench/failover"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/labtest"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 var programs string
@@ -20,7 +20,7 @@ var programs string
 func TestMain(m *testing.M) { labtest.Main(m, &programs) }
 
 func options(t *testing.T) failover.Options {
-	rate, err := bench.ParseRate("600")
+	rate, err := harness.ParseRate("600")
 	require.NoError(t, err)
 	return failover.Options{
 		Events: []string{results.FailKill, results.FailFreeze, results.FailPartition}, Trials: 1, Others: 1, Flush: "async", Repl: "none", Topics: 2, Queues: 2,
@@ -108,7 +108,7 @@ func TestCheck(t *testing.T) {
 		"leaves nothing to measure: partition: there is one node only": func(o *failover.Options) { o.Events = []string{"partition"} },
 		"--topics=0 is out of range":                                   func(o *failover.Options) { o.Topics = 0 },
 		"--max-log is below":                                           func(o *failover.Options) { o.MaxLog = o.Log },
-		"is no load":                                                   func(o *failover.Options) { o.Rate = bench.Rate{Closed: true} },
+		"is no load":                                                   func(o *failover.Options) { o.Rate = harness.Rate{Closed: true} },
 	} {
 		o := options(t)
 		edit(&o)

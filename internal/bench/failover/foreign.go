@@ -13,8 +13,8 @@ import (
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/repeat"
 	"rmq/internal/lab/running"
+	"rmq/internal/measure/results"
 	"rmq/internal/wire/remoting"
-	"rmq/results"
 )
 
 // foreign is an external cluster on this machine, such as Apache's DLedger group: one broker name whose nodes listen

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"time"
 
-	"rmq/bench"
 	"rmq/internal/base/run"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/ledger"
 	"rmq/internal/lab/repeat"
+	"rmq/internal/measure/results"
 	"rmq/internal/measure/stream"
-	"rmq/results"
 )
 
 // Names of the clients. probe tries all nodes, client is our Go client with its hints, namesrv queries only the
@@ -40,7 +40,7 @@ type producer struct {
 }
 
 func (p *producer) run(ctx context.Context) (err error) {
-	p.books, err = bench.Generate(ctx, p.Stream)
+	p.books, err = harness.Generate(ctx, p.Stream)
 	return err
 }
 

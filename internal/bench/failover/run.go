@@ -12,12 +12,12 @@ import (
 	"strings"
 	"time"
 
-	"rmq/bench"
 	"rmq/internal/bench/driver/wire"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/ledger"
 	"rmq/internal/measure/factor"
+	"rmq/internal/measure/results"
 	"rmq/replication/modes"
-	"rmq/results"
 )
 
 // Client sends messages to the node that takes them.
@@ -41,7 +41,7 @@ type Options struct {
 	Size    int   // of a body
 	Log     int64 // bytes of log before the first trial
 	MaxLog  int64 // bytes of log at which the cluster is replaced by a new one
-	Rate    bench.Rate
+	Rate    harness.Rate
 	RateAs  string        // Rate as the user wrote it
 	After   time.Duration // how long to observe after an event, at least
 	Freeze  time.Duration
@@ -81,10 +81,10 @@ func (o *Options) say(format string, args ...any) {
 	}
 }
 
-// Check looks for problems that would stop the run, before anything is written. Errors are *[bench.UsageError].
+// Check looks for problems that would stop the run, before anything is written. Errors are *[harness.UsageError].
 func (o *Options) Check() error {
 	bad := func(format string, args ...any) error {
-		return &bench.UsageError{Err: fmt.Errorf(format, args...)}
+		return &harness.UsageError{Err: fmt.Errorf(format, args...)}
 	}
 	known := results.FailoverEvents()
 	for _, e := range o.Events {
@@ -96,22 +96,22 @@ func (o *Options) Check() error {
 	switch {
 	case len(o.Events) == 0:
 		return bad("--events is empty: use some of %v", known)
-	case !slices.Contains(bench.Repls, o.Repl):
-		return bad("--repl=%s is unknown: use one of %v", o.Repl, bench.Repls)
-	case !slices.Contains(bench.Flushes, o.Flush):
+	case !slices.Contains(harness.Repls, o.Repl):
+		return bad("--repl=%s is unknown: use one of %v", o.Repl, harness.Repls)
+	case !slices.Contains(harness.Flushes, o.Flush):
 		return bad("--flush=%s is unknown: use async or sync", o.Flush)
-	case o.Write != "" && !slices.Contains(bench.Writes, o.Write):
-		return bad("--write=%s is unknown: use one of %v", o.Write, bench.Writes)
+	case o.Write != "" && !slices.Contains(harness.Writes, o.Write):
+		return bad("--write=%s is unknown: use one of %v", o.Write, harness.Writes)
 	case o.Target != "" && (!factor.Named("write").IsDefault(o.Write) || len(factor.Keys(o.Extra)) > 0):
 		return bad("--target has its own configuration: leave out --write, --read, --sync-delay and --set")
 	case o.Trials < 1:
 		return bad("--trials=%d is out of range: use 1 or more, or leave kill out of --events", o.Trials)
 	case o.Others < 0:
 		return bad("--other-trials=%d is out of range: use 0 or more", o.Others)
-	case o.Topics < 1 || o.Topics > bench.MaxTopics:
-		return bad("--topics=%d is out of range: use 1 to %d", o.Topics, bench.MaxTopics)
-	case o.Queues < 1 || o.Queues > bench.MaxQueues:
-		return bad("--queues=%d is out of range: use 1 to %d", o.Queues, bench.MaxQueues)
+	case o.Topics < 1 || o.Topics > harness.MaxTopics:
+		return bad("--topics=%d is out of range: use 1 to %d", o.Topics, harness.MaxTopics)
+	case o.Queues < 1 || o.Queues > harness.MaxQueues:
+		return bad("--queues=%d is out of range: use 1 to %d", o.Queues, harness.MaxQueues)
 	case o.Size < ledger.HeaderBytes || o.Size > 1<<20:
 		return bad("--size=%d is out of range: use %d to %d bytes", o.Size, ledger.HeaderBytes, 1<<20)
 	case o.MaxLog < 2*o.Log:
@@ -141,7 +141,7 @@ func (o *Options) checkEvents() error {
 	}
 	err := fmt.Errorf("--repl=%s with --events=%s leaves nothing to measure: %s",
 		o.Repl, strings.Join(o.Events, ","), strings.Join(whys, "; "))
-	return &bench.UsageError{Err: err}
+	return &harness.UsageError{Err: err}
 }
 
 // failoverRun is a run in progress.
@@ -248,7 +248,7 @@ func Run(ctx context.Context, o Options) (*results.Failover, error) {
 	// DataDir may be the user's, with other files in it. Each cluster removes its own directory, and no more.
 	_, missing := os.Stat(o.DataDir)
 	if err := os.MkdirAll(o.DataDir, 0o755); err != nil {
-		return nil, &bench.UsageError{Err: err}
+		return nil, &harness.UsageError{Err: err}
 	}
 	if missing != nil {
 		defer func() {

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"rmq/internal/lab/fault"
+	"rmq/internal/measure/results"
 	"rmq/replication/modes"
-	"rmq/results"
 )
 
 // DefaultSick is the default of Options.Sick. It is longer than the 30 s within which a slow leader should give way.

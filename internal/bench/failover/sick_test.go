@@ -12,7 +12,7 @@ import (
 	"rmq/internal/bench/failover"
 	"rmq/internal/lab/fault"
 	"rmq/internal/lab/labtest"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Proves that each fault of a sick leader reaches the clients, that the cluster is healed for the next trial, and that every

@@ -7,10 +7,10 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"rmq/bench"
 	"rmq/internal/base/vfs"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 const (
@@ -38,7 +38,7 @@ func (o *Options) fitDisk() (note string, err error) {
 			return note, err
 		}
 		if !errors.Is(err, fs.ErrNotExist) || dir == filepath.Dir(dir) {
-			return "", &bench.UsageError{Err: err}
+			return "", &harness.UsageError{Err: err}
 		}
 		dir = filepath.Dir(dir)
 	}
@@ -69,7 +69,7 @@ func (o *Options) fit(u vfs.Usage, nodes int) (note string, err error) {
 			"free some, or lower --log, --max-log and --segment, or name another --dir",
 			o.DataDir, size(have), refuseAt,
 			nodes, size(2*o.Log), size(segment), size(need(2*o.Log)))
-		return "", &bench.UsageError{Err: err}
+		return "", &harness.UsageError{Err: err}
 	}
 
 	note = fmt.Sprintf("--max-log lowered from %s to %s: "+

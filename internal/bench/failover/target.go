@@ -13,8 +13,8 @@ import (
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/fault"
 	"rmq/internal/measure/factor"
+	"rmq/internal/measure/results"
 	"rmq/replication/modes"
-	"rmq/results"
 )
 
 // Target is the cluster that events strike. For one goroutine.

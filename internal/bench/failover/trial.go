@@ -8,7 +8,7 @@ import (
 
 	"rmq/internal/base/run"
 	"rmq/internal/measure/nextack"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"context"
 	"time"
 
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // appendCells are the ways to put records at the tail of a file. A padded cell writes zeros from the end

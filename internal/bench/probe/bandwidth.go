@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rmq/internal/lab/repeat"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 const (

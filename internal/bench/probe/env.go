@@ -17,7 +17,7 @@ import (
 
 	"rmq/internal/base/run"
 	"rmq/internal/measure/diskstats"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // CollectEnv describes the machine, the file system that holds dir, the toolchain and other running

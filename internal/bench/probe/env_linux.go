@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // ntpState describes whether the kernel's clock is synchronised; "" if that cannot be read.

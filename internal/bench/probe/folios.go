@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // folioExcess is the least excess a flush must show for the trap to count as present.

@@ -10,7 +10,7 @@ import (
 
 	"rmq/internal/base/run"
 	"rmq/internal/lab/repeat"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // groupProducers are the numbers of producers for which the group-commit ceiling is measured.

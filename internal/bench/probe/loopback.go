@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"rmq/internal/base/run"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // measureMemory finds the cost of a copy: 1 KiB and 64 KiB inside the cache, and consecutive 1 KiB

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Names of limits that only the probe gives, beside those of [results].

@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/procfs"
 
 	"rmq/internal/base/host"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 var errNeedsLinux = errors.New("probe: it makes system calls that only Linux has")

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rmq/internal/measure/diskstats"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // cleanupShare of the budget is kept back for removing the files.

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rmq/internal/lab/labtest"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

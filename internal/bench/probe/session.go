@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"rmq/internal/measure/diskstats"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Full sizes of the scratch files; a smaller budget shrinks them in proportion.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"rmq/internal/lab/repeat"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // The states that a file can be in at a flush. Each has a different cost: a growing file

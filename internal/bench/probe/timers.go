@@ -10,7 +10,7 @@ import (
 
 	"rmq/internal/base/host"
 	"rmq/internal/lab/repeat"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // napTime is the length of the sleeps that are measured; a load generator paces with sleeps like this.

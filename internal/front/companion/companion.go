@@ -11,11 +11,11 @@ import (
 	"strconv"
 	"strings"
 
-	"rmq/broker"
 	"rmq/internal/base/config"
 	"rmq/internal/base/run"
+	"rmq/internal/broker"
+	"rmq/internal/namesrv"
 	"rmq/internal/server/reach"
-	"rmq/namesrv"
 )
 
 // Start runs a name server on the port of the broker's first name server address. It completes o.

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"rmq/auth"
-	"rmq/broker"
+	"rmq/internal/broker"
 	"rmq/internal/wire/acl"
 	v2 "rmq/internal/wire/v2"
 	"rmq/remoting/protocol"

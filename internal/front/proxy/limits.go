@@ -8,9 +8,9 @@ import (
 
 	"google.golang.org/grpc/peer"
 
-	"rmq/broker"
 	"rmq/internal/base/host"
 	"rmq/internal/base/memory"
+	"rmq/internal/broker"
 )
 
 // Limits that do not depend on the memory.

@@ -20,8 +20,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"rmq/broker"
 	"rmq/internal/base/config"
+	"rmq/internal/broker"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/wire/acl"
 	v2 "rmq/internal/wire/v2"

@@ -16,10 +16,10 @@ import (
 	"google.golang.org/grpc/grpclog"
 	"google.golang.org/grpc/keepalive"
 
-	"rmq/broker"
 	"rmq/internal/base/host"
 	"rmq/internal/base/memory"
 	"rmq/internal/base/run"
+	"rmq/internal/broker"
 	"rmq/internal/wire/remoting"
 	v2 "rmq/internal/wire/v2"
 	"rmq/remoting/protocol"

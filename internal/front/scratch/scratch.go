@@ -12,12 +12,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/broker"
 	"rmq/internal/base/config"
 	"rmq/internal/base/freeport"
 	"rmq/internal/base/host"
 	"rmq/internal/base/run"
 	"rmq/internal/base/vfs"
+	"rmq/internal/broker"
 )
 
 const loopback = "127.0.0.1"

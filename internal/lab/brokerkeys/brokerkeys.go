@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/broker"
 	"rmq/engine"
 	"rmq/internal/base/config"
+	"rmq/internal/broker"
 	"rmq/internal/measure/factor"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // load returns the configuration of a broker with these keys, whatever the environment.

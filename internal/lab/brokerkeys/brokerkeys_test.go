@@ -9,10 +9,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker"
 	"rmq/engine"
+	"rmq/internal/broker"
 	"rmq/internal/measure/factor"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 func cell(driver, flush, key, value string) results.Cell {

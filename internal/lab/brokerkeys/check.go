@@ -6,10 +6,10 @@ import (
 	"regexp"
 	"slices"
 
-	"rmq/broker"
 	"rmq/internal/base/config"
+	"rmq/internal/broker"
 	"rmq/internal/measure/factor"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // rule restricts the keys that match a pattern.

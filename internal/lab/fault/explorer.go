@@ -6,7 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Exploration is the result of one process of the explorer.

@@ -6,8 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/fault"
+	"rmq/internal/measure/results"
 	"rmq/replication/modes"
-	"rmq/results"
 )
 
 // Proves that every event of rmqbench failover is a row.

@@ -12,7 +12,7 @@ import (
 	"rmq/internal/base/host"
 	"rmq/internal/base/run"
 	"rmq/internal/lab/cluster"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // The faults of a sick leader.

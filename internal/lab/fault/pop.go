@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/measure/results"
 	"rmq/replication/modes"
-	"rmq/results"
 )
 
 // PopRun records the effect of one fault on a group of consumers that use gRPC.

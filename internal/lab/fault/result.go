@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Bound is bytes that may be lost: as the program reported them, and as the audit found them.

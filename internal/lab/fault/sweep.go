@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Outcome is the end of one run of the corruption sweep.

@@ -6,7 +6,7 @@ import (
 	"math/bits"
 	"sync/atomic"
 
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Auditor checks what a benchmark reads back against what was acknowledged. Its memory is a few bits a message.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // auditOf feeds an auditor with bodies: acked ones, what queue 0 holds in order, what the log holds.

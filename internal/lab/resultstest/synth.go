@@ -13,7 +13,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"rmq/internal/measure/factor"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Options of a made-up run. The zero value is four cells in three blocks.

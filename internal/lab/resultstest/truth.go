@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"strconv"
 
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Truth is the exact outcome of a cell in one round. The zero value was not measured.

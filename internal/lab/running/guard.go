@@ -12,8 +12,8 @@ import (
 
 	"rmq/internal/base/run"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/measure/results"
 	"rmq/internal/wire/remoting"
-	"rmq/results"
 )
 
 const (

@@ -23,8 +23,8 @@ func TestSuite(t *testing.T) {
 
 	for _, args := range [][]string{
 		{"rmq/internal/disk/objectstore"},
-		{"rmq/broker/internal/addon/tiering/tier", "-run", "FaultyBucket|Outage|OtherBucket|DeletedTopic"},
-		{"rmq/broker", "-run", "^TestTier|^TestRestore"},
+		{"rmq/internal/broker/addon/tiering/tier", "-run", "FaultyBucket|Outage|OtherBucket|DeletedTopic"},
+		{"rmq/internal/broker", "-run", "^TestTier|^TestRestore"},
 	} {
 		cmd := exec.CommandContext(t.Context(), "go", append([]string{"test", "-count=1"}, args...)...)
 		cmd.Env = append(os.Environ(), "RMQ_TEST_S3="+s.URL)

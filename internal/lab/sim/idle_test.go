@@ -10,8 +10,8 @@ import (
 	"rmq/internal/base/virtualtime"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/sim"
+	"rmq/internal/lab/virtual"
 	"rmq/replication/modes"
-	"rmq/test/virtual"
 )
 
 // Proves that an idle minute changes nothing in any mode: no election, no warning, and the next send succeeds.

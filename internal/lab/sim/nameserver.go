@@ -9,7 +9,7 @@ import (
 	"rmq/internal/base/freeport"
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/memnet"
-	"rmq/namesrv"
+	"rmq/internal/namesrv"
 )
 
 // NameServer is a machine on which a name server runs, ends and runs again. In memory each start has an empty disk.

@@ -8,10 +8,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/broker"
 	"rmq/internal/base/freeport"
 	"rmq/internal/base/vfs"
 	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/broker"
 	"rmq/internal/lab/memnet"
 	"rmq/replication"
 )

@@ -11,8 +11,8 @@ import (
 
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/virtual"
 	"rmq/replication/modes"
-	"rmq/test/virtual"
 )
 
 func TestMain(m *testing.M) {

@@ -15,8 +15,8 @@ import (
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/ledger"
+	"rmq/internal/lab/virtual"
 	"rmq/remoting/protocol"
-	"rmq/test/virtual"
 )
 
 const witness = cluster.NameServerID

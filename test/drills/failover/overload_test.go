@@ -15,10 +15,10 @@ import (
 	"rmq/internal/base/run"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/virtual"
 	"rmq/internal/wire/remoting"
 	"rmq/replication"
 	"rmq/replication/modes"
-	"rmq/test/virtual"
 )
 
 // Proves that a pair keeps its master while producers send more than it can take, for RMQ_ROUNDS minutes a flush mode.

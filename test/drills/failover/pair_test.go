@@ -23,11 +23,11 @@ import (
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/ledger"
+	"rmq/internal/lab/virtual"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
 	"rmq/replication/modes"
-	"rmq/test/virtual"
 )
 
 const (

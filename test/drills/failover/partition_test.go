@@ -13,9 +13,9 @@ import (
 
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/lab/virtual"
 	"rmq/message"
 	"rmq/remoting/protocol"
-	"rmq/test/virtual"
 )
 
 // change is a request other than a send that a master must replicate before it confirms it.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/broker"
-	"rmq/namesrv"
+	"rmq/internal/broker"
+	"rmq/internal/namesrv"
 	"rmq/test/internal/access"
 )
 

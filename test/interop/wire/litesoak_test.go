@@ -14,7 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
 	"rmq/remoting/protocol"
@@ -49,7 +49,7 @@ func TestLiteSoak(t *testing.T) {
 		lead := g.leader(t)
 		info, err := g.c.Admin().RuntimeInfo(t.Context(), g.nodes[0].addr())
 		require.NoError(t, err)
-		var node bench.Counters
+		var node harness.Counters
 		node.AddProcess(g.nodes[0].node.PID())
 		memory = append(memory, *node.RSSAnonBytes>>20)
 		t.Logf("%4.0f s: %v; node 0 has %d MiB, %s lite topics, %s subscriptions; node %d leads",

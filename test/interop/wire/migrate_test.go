@@ -17,7 +17,7 @@ import (
 	"rmq/engine/storetool"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
-	"rmq/test/migration"
+	"rmq/internal/lab/migration"
 )
 
 // scenarioKeys are the properties of a broker that plays the scenario of package migration.
@@ -46,7 +46,7 @@ func controller(t *testing.T) *node {
 // -regenerate keeps the stores for the tests of package migration.
 func TestConvertApache(t *testing.T) {
 	if short() {
-		t.Skip("left out of the short form: test/migration has recordings of these stores")
+		t.Skip("left out of the short form: internal/lab/migration has recordings of these stores")
 	}
 	for name, by := range map[string]line{
 		"4.9-plain": server49, "4.9-dledger": server49, "5.5-plain": proxy55, "5.5-dledger": proxy55, "5.5-controller": proxy55,
@@ -65,7 +65,7 @@ func TestConvertApache(t *testing.T) {
 			want := migration.Write(t, ns, b.addr, by == proxy55)
 			_ = b.Stop(time.Minute) // Java reports the signal as its exit code
 			if *regenerate {
-				want.Pack(t, store, filepath.Join("..", "..", "migration", "testdata", "apache-"+name+".tar.gz"))
+				want.Pack(t, store, filepath.Join("..", "..", "..", "internal", "lab", "migration", "testdata", "apache-"+name+".tar.gz"))
 			}
 			g := migration.NewGroup(t, ns)
 			g.Convert(t, storetool.Options{Dir: store, MaxHashSlots: 50, MaxIndexEntries: 1000})

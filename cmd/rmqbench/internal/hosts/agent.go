@@ -18,14 +18,14 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/bench"
 	"rmq/internal/base/host"
 	"rmq/internal/base/run"
 	"rmq/internal/base/version"
 	"rmq/internal/base/vfs"
+	"rmq/internal/bench/harness"
 	"rmq/internal/bench/probe"
 	"rmq/internal/lab/cluster"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // The first line of an agent, and that of a host without one. A login script may print others before.
@@ -37,9 +37,9 @@ const (
 // Agent has the calls that a machine serves. They go as JSON, because gob would turn a counter of 0 into a missing one.
 type Agent struct {
 	ctx      context.Context // ends with the connection
-	drivers  map[string]bench.Driver
+	drivers  map[string]harness.Driver
 	deadline atomic.Int64 // of the next ping, by host.Monotonic
-	progress atomic.Pointer[bench.Progress]
+	progress atomic.Pointer[harness.Progress]
 
 	mu       sync.Mutex // held by every call but Ping, and by the clean-up
 	dir      string     // its own
@@ -53,7 +53,7 @@ type Agent struct {
 type None struct{}
 
 // Serve is the agent. It returns, with everything ended and removed, when in ends or stays silent, or ctx ends.
-func Serve(ctx context.Context, in io.Reader, out io.Writer, drivers map[string]bench.Driver) error {
+func Serve(ctx context.Context, in io.Reader, out io.Writer, drivers map[string]harness.Driver) error {
 	ctx, end := context.WithCancel(ctx)
 	defer end()
 	a := &Agent{ctx: ctx, drivers: drivers}
@@ -109,7 +109,7 @@ func (r endsWith) Read(b []byte) (int, error) {
 }
 
 // Ping keeps the agent alive for so long, and returns the state of its load.
-func (a *Agent) Ping(alive time.Duration, state *bench.Progress) error {
+func (a *Agent) Ping(alive time.Duration, state *harness.Progress) error {
 	a.deadline.Store(int64(host.Monotonic() + alive))
 	if p := a.progress.Load(); p != nil {
 		*state = *p

@@ -12,13 +12,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/bench"
 	"rmq/internal/base/host"
 	"rmq/internal/base/run"
 	"rmq/internal/bench/driver/wire"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/measure/factor"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Options configure a [Fleet].
@@ -29,7 +29,7 @@ type Options struct {
 	Patience time.Duration // after which a silent host is lost, and a forsaken agent cleans up
 }
 
-// Fleet is the agents of a run. It implements [bench.Elsewhere]. After an error it can only be closed.
+// Fleet is the agents of a run. It implements [harness.Elsewhere]. After an error it can only be closed.
 type Fleet struct {
 	nodes, loads []*link
 	logs         string     // a directory with the output of ssh and kubectl
@@ -130,7 +130,7 @@ func (f *Fleet) Close() error {
 	return errors.Join(g.Wait(), host.RemoveAll(f.logs))
 }
 
-// Machines implements [bench.Elsewhere].
+// Machines implements [harness.Elsewhere].
 func (f *Fleet) Machines() (all []results.Machine) {
 	for _, l := range f.all() {
 		all = append(all, results.Machine{Name: l.Name, Role: l.role, Address: l.Address, Env: l.welcome.Env, Probe: l.probe})
@@ -152,7 +152,7 @@ func (f *Fleet) Probe(ctx context.Context, budget time.Duration) (results.Probe,
 }
 
 // startNodes starts a new cluster for a workload, and returns its name server.
-func (f *Fleet) startNodes(ctx context.Context, nodes []*link, w bench.Workload) (nameServer string, err error) {
+func (f *Fleet) startNodes(ctx context.Context, nodes []*link, w harness.Workload) (nameServer string, err error) {
 	place := cluster.Placement{Ports: make([]int, len(nodes))}
 	for _, l := range nodes {
 		place.Hosts = append(place.Hosts, l.Address)
@@ -184,9 +184,9 @@ func (f *Fleet) startNodes(ctx context.Context, nodes []*link, w bench.Workload)
 	return found[0], nil
 }
 
-// Measure implements [bench.Elsewhere].
-func (f *Fleet) Measure(ctx context.Context, t bench.Task, progress func(bench.Progress)) (*bench.Outcome, error) {
-	progress(bench.Progress{Part: t.Part, Phase: results.PhasePrepare})
+// Measure implements [harness.Elsewhere].
+func (f *Fleet) Measure(ctx context.Context, t harness.Task, progress func(harness.Progress)) (*harness.Outcome, error) {
+	progress(harness.Progress{Part: t.Part, Phase: results.PhasePrepare})
 	var nodes []*link
 	if t.Workload.Cell.Extra[wire.FactorTarget] == "" {
 		nodes = f.nodes[:t.Workload.Nodes()]
@@ -211,7 +211,7 @@ func (f *Fleet) Measure(ctx context.Context, t bench.Task, progress func(bench.P
 	}()
 
 	err := f.each(ctx, loads, func(ctx context.Context, i int, l *link) error { return l.call(ctx, "Prepare", shares[i], &None{}) })
-	if err == nil && t.Workload.Cell.Extra[bench.FactorCache] != "" {
+	if err == nil && t.Workload.Cell.Extra[harness.FactorCache] != "" {
 		err = f.callAll(ctx, nodes, "DropCache")
 	}
 	if err != nil {
@@ -219,7 +219,7 @@ func (f *Fleet) Measure(ctx context.Context, t bench.Task, progress func(bench.P
 	}
 
 	measured := make([]Measured, len(loads))
-	usage := make([]bench.NodeUsage, len(nodes))
+	usage := make([]harness.NodeUsage, len(nodes))
 	err = f.each(ctx, slices.Concat(loads, nodes), func(ctx context.Context, i int, l *link) (err error) {
 		if i < len(loads) {
 			return l.call(ctx, "Run", None{}, &measured[i])
@@ -235,7 +235,7 @@ func (f *Fleet) Measure(ctx context.Context, t bench.Task, progress func(bench.P
 	}
 	out, err := merge(t, loads, measured, usage)
 	if err == nil {
-		progress(bench.Measured(out.Result))
+		progress(harness.Measured(out.Result))
 	}
 	return out, err
 }
@@ -245,15 +245,15 @@ func (f *Fleet) callAll(ctx context.Context, links []*link, method string) error
 }
 
 // showLoads reports the phase of the first load with the rate of all.
-func showLoads(loads []*link, progress func(bench.Progress)) {
+func showLoads(loads []*link, progress func(harness.Progress)) {
 	first := loads[0].state.Load()
-	if first == nil || first.Phase == "" || first.Phase == bench.PhaseMeasured {
+	if first == nil || first.Phase == "" || first.Phase == harness.PhaseMeasured {
 		return
 	}
 	all := *first
 	for _, l := range loads[1:] {
 		all.P99US = 0 // percentiles cannot be added
-		all.RatePerS += cmp.Or(l.state.Load(), &bench.Progress{}).RatePerS
+		all.RatePerS += cmp.Or(l.state.Load(), &harness.Progress{}).RatePerS
 	}
 	progress(all)
 }
@@ -262,13 +262,13 @@ func showLoads(loads []*link, progress func(bench.Progress)) {
 const readings = 200
 
 // readUsage reads the counters of a node during the measured phase of a load that begins now.
-func readUsage(ctx context.Context, l *link, w bench.Workload) (bench.NodeUsage, error) {
-	usage := bench.NodeUsage{Name: l.Name}
+func readUsage(ctx context.Context, l *link, w harness.Workload) (harness.NodeUsage, error) {
+	usage := harness.NodeUsage{Name: l.Name}
 	from := time.Now().Add(w.Warmup)
 	n := min(max(w.Duration/time.Second, 1), readings)
 	for i := range n + 1 {
 		run.Sleep(ctx, time.Until(from.Add(w.Duration/n*i)), nil)
-		u := new(bench.Usage)
+		u := new(harness.Usage)
 		if err := l.call(ctx, "Usage", None{}, u); err != nil {
 			return usage, err
 		}
@@ -278,21 +278,21 @@ func readUsage(ctx context.Context, l *link, w bench.Workload) (bench.NodeUsage,
 }
 
 // merge makes one outcome of those of all hosts.
-func merge(t bench.Task, loads []*link, measured []Measured, usage []bench.NodeUsage) (*bench.Outcome, error) {
-	var shares []*bench.Outcome
+func merge(t harness.Task, loads []*link, measured []Measured, usage []harness.NodeUsage) (*harness.Outcome, error) {
+	var shares []*harness.Outcome
 	var uses []results.HostUse
 	for i, m := range measured {
 		hists, err := results.DecodeHists(m.Hists)
 		if err != nil {
 			return nil, fmt.Errorf("host %s: %w", loads[i].Name, err)
 		}
-		shares = append(shares, &bench.Outcome{Result: m.Result, Hists: hists, Rows: m.Rows, Config: m.Config, Spectrum: m.Spectrum})
-		uses = append(uses, bench.LoadUse(loads[i].Name, loads[i].welcome.Env.Host.CPUs, m.Result))
+		shares = append(shares, &harness.Outcome{Result: m.Result, Hists: hists, Rows: m.Rows, Config: m.Config, Spectrum: m.Spectrum})
+		uses = append(uses, harness.LoadUse(loads[i].Name, loads[i].welcome.Env.Host.CPUs, m.Result))
 	}
 	out := t.Merge(shares)
-	bench.SetNodes(out.Result, usage)
+	harness.SetNodes(out.Result, usage)
 	out.Result.Hosts = append(out.Result.Hosts, uses...)
-	if v := out.Result.Verify; v != nil && len(usage) > 0 && !bench.Steady(t.Workload.Cell) {
+	if v := out.Result.Verify; v != nil && len(usage) > 0 && !harness.Steady(t.Workload.Cell) {
 		v.NoScan = "read back over the network, by the hosts that made the load"
 	}
 	return out, nil

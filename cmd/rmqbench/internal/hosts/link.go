@@ -17,10 +17,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/bench"
 	"rmq/internal/base/version"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 const (
@@ -41,7 +41,7 @@ type link struct {
 	role    string
 	welcome Welcome
 	probe   *results.ProbeRun
-	state   atomic.Pointer[bench.Progress] // of its load
+	state   atomic.Pointer[harness.Progress] // of its load
 
 	process   *cluster.Process // ssh, kubectl or the agent itself
 	in        io.Closer        // its input
@@ -169,7 +169,7 @@ func (l *link) watch(ctx context.Context, patience time.Duration) error {
 	silence := &LostError{l.Name, fmt.Sprintf("it has not responded for %v", patience)}
 	for {
 		ping, cancel := context.WithTimeoutCause(ctx, patience, silence)
-		state := new(bench.Progress)
+		state := new(harness.Progress)
 		err := l.call(ping, "Ping", patience, state)
 		cancel()
 		if ctx.Err() != nil || l.dismissed.Load() && !errors.Is(err, silence) {

@@ -7,22 +7,22 @@ import (
 	"os"
 	"path/filepath"
 
-	"rmq/bench"
 	"rmq/internal/base/host"
 	"rmq/internal/base/run"
+	"rmq/internal/bench/harness"
 	"rmq/internal/disk/sendtime"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // load is a task that an agent measures.
 type load struct {
 	group   *run.Group
 	begin   chan struct{}
-	outcome *bench.Outcome
+	outcome *harness.Outcome
 }
 
 // Prepare returns when the topics, the connections and the backlog of a task are there. The load waits for Run.
-func (a *Agent) Prepare(t bench.Task, _ *None) error {
+func (a *Agent) Prepare(t harness.Task, _ *None) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	driver := a.drivers[t.Workload.Cell.Driver]
@@ -37,8 +37,8 @@ func (a *Agent) Prepare(t bench.Task, _ *None) error {
 	l := &load{group: run.New(a.ctx, "load"), begin: make(chan struct{})}
 	a.load = l
 	ready := make(chan struct{})
-	hooks := bench.Hooks{
-		Progress: func(p bench.Progress) { a.progress.Store(&p) },
+	hooks := harness.Hooks{
+		Progress: func(p harness.Progress) { a.progress.Store(&p) },
 		Ready: func(ctx context.Context) error {
 			close(ready)
 			select {

@@ -6,12 +6,12 @@ import (
 	"os"
 	"path/filepath"
 
-	"rmq/bench"
 	"rmq/internal/base/host"
 	"rmq/internal/bench/driver/wire"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/measure/results"
 	"rmq/internal/wire/remoting"
-	"rmq/results"
 )
 
 // node is the part of a cluster that one agent runs.
@@ -68,16 +68,16 @@ func (a *Agent) Start(l Launch, nameServer *string) (err error) {
 }
 
 // Usage returns the counters of the machine and of its broker.
-func (a *Agent) Usage(_ None, u *bench.Usage) error {
+func (a *Agent) Usage(_ None, u *harness.Usage) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	n := a.node
 	if own := n.cluster.Nodes[n.cluster.Spec.Placement.Here]; !own.Running() {
 		return fmt.Errorf("the broker has ended: %s", own.LastLines())
 	}
-	var counters bench.Counters
+	var counters harness.Counters
 	wire.Count(n.cluster, n.client, &counters, n.leader)
-	*u = bench.ReadUsage(n.dir, counters)
+	*u = harness.ReadUsage(n.dir, counters)
 	return nil
 }
 
@@ -85,7 +85,7 @@ func (a *Agent) Usage(_ None, u *bench.Usage) error {
 func (a *Agent) DropCache(None, *None) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return bench.DropCache(a.node.dir)
+	return harness.DropCache(a.node.dir)
 }
 
 // Stop ends the servers and removes their files.

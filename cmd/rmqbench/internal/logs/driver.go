@@ -7,12 +7,12 @@ import (
 	"path/filepath"
 	"runtime"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
-// Driver implements [bench.Driver] for one log. It has one session at a time.
+// Driver implements [harness.Driver] for one log. It has one session at a time.
 type Driver struct {
 	kind
 	home string
@@ -33,12 +33,12 @@ func newDriver(k kind, home string) *Driver {
 	return &Driver{kind: k, home: home, kept: map[string]*process{}}
 }
 
-// Name implements [bench.Driver].
+// Name implements [harness.Driver].
 func (d *Driver) Name() string { return d.name }
 
 // Abilities declares the optional features.
-func (d *Driver) Abilities() bench.DriverAbilities {
-	return bench.DriverAbilities{
+func (d *Driver) Abilities() harness.DriverAbilities {
+	return harness.DriverAbilities{
 		Can:      d.can,
 		Cold:     func(c results.Cell) bool { return d.jar != "" && d.kept[c.Flush] == nil },
 		Compiles: func(results.Cell) bool { return d.jar != "" },
@@ -60,20 +60,20 @@ func (d *Driver) can(c results.Cell) error {
 	default:
 		return nil
 	}
-	return &bench.UnsupportedError{Why: d.name + " " + why}
+	return &harness.UnsupportedError{Why: d.name + " " + why}
 }
 
 func (d *Driver) advice() string { return cluster.InstallAdvice(filepath.Dir(d.home), "peers") }
 
 // Killed returns a driver that runs the log in a new process, and kills that under load.
-func (d *Driver) Killed() bench.Driver {
+func (d *Driver) Killed() harness.Driver {
 	killed := newDriver(d.kind, d.home)
 	killed.kill = true
 	return killed
 }
 
-// Open implements [bench.Driver].
-func (d *Driver) Open(ctx context.Context, c bench.Config) (_ bench.Session, err error) {
+// Open implements [harness.Driver].
+func (d *Driver) Open(ctx context.Context, c harness.Config) (_ harness.Session, err error) {
 	p := d.kept[c.Cell.Flush]
 	delete(d.kept, c.Cell.Flush)
 	if p == nil {

@@ -7,12 +7,12 @@ import (
 	"net/netip"
 	"strings"
 
-	"rmq/bench"
 	"rmq/bench/driver/embedded"
 	"rmq/engine"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/guest"
+	"rmq/internal/measure/results"
 	"rmq/message"
-	"rmq/results"
 )
 
 // Engine is the embedded driver, with the kill that the other logs get.
@@ -22,7 +22,7 @@ type Engine struct {
 }
 
 // Killed returns a driver that runs the engine in a new process, and kills that under load.
-func (e Engine) Killed() bench.Driver {
+func (e Engine) Killed() harness.Driver {
 	settings := func(c results.Cell, _ int64) map[string]string {
 		text, _ := json.Marshal(c.With(map[string]string{"path": ""})) //nolint:errchkjson // the manifest has the same
 		return map[string]string{"cell": string(text)}
@@ -41,7 +41,7 @@ type engineLog struct {
 }
 
 func (l *engineLog) Open(ctx context.Context, o guest.Args) (version string, overhead int, err error) {
-	c := bench.Config{Dir: o.Get("dir"), SegmentBytes: o.Int("segment")}
+	c := harness.Config{Dir: o.Get("dir"), SegmentBytes: o.Int("segment")}
 	if err := json.Unmarshal([]byte(o.Get("cell")), &c.Cell); err != nil {
 		return "", 0, err
 	}

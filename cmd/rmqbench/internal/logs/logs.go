@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"rmq/internal/bench/driver/peer"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // kind describes a log.

@@ -17,12 +17,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/guest"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/measure/factor"
-	"rmq/results"
-	"rmq/results/report"
+	"rmq/internal/measure/report"
+	"rmq/internal/measure/results"
 )
 
 const bodyBytes = 4000
@@ -109,8 +109,8 @@ func plainDriver(t *testing.T, name, fault string) *Driver {
 }
 
 // workload has 400 messages.
-func workload(driver string) bench.Workload {
-	return bench.Workload{
+func workload(driver string) harness.Workload {
+	return harness.Workload{
 		Cell: results.Cell{
 			Driver: driver, Flush: "async", Repl: "none", Write: "pwrite", Topics: 2, Queues: 3, SizeBytes: bodyBytes,
 			Producers: 8, Window: 1, Rate: "2000", Arrival: "uniform", Keys: "uniform", Entropy: 0.5,
@@ -119,9 +119,9 @@ func workload(driver string) bench.Workload {
 	}
 }
 
-func measure(t *testing.T, d bench.Driver, w bench.Workload) (*results.Result, string) {
-	st, err := bench.Run(t.Context(), bench.Plan{
-		Cells: []results.Cell{w.Cell}, Base: w, Reps: 1, OutDir: filepath.Join(t.TempDir(), "a ü&b"), Drivers: map[string]bench.Driver{d.Name(): d},
+func measure(t *testing.T, d harness.Driver, w harness.Workload) (*results.Result, string) {
+	st, err := harness.Run(t.Context(), harness.Plan{
+		Cells: []results.Cell{w.Cell}, Base: w, Reps: 1, OutDir: filepath.Join(t.TempDir(), "a ü&b"), Drivers: map[string]harness.Driver{d.Name(): d},
 	})
 	require.NoError(t, err)
 	r, err := report.New(st)
@@ -132,7 +132,7 @@ func measure(t *testing.T, d bench.Driver, w bench.Workload) (*results.Result, s
 }
 
 // requireSound runs two threads in an open loop, and in a closed one until a kill.
-func requireSound(t *testing.T, d bench.Driver, flush string) {
+func requireSound(t *testing.T, d harness.Driver, flush string) {
 	w := workload(d.Name())
 	w.Workers = 2
 	w.Cell.Flush = flush
@@ -153,7 +153,7 @@ func requireSized(t *testing.T, d *Driver, size int) {
 	w.Duration = 20 * time.Millisecond
 	w.Cell.Rate = "1k..3k"
 	w.Cell.Sizes = strconv.Itoa(size) + "B:1e15+9KiB:1" // the plain logs read records of one size
-	out, err := bench.Task{Workload: w, Part: results.PartOpen, RatePerS: 2000}.Run(t.Context(), d, t.TempDir(), bench.Hooks{})
+	out, err := harness.Task{Workload: w, Part: results.PartOpen, RatePerS: 2000}.Run(t.Context(), d, t.TempDir(), harness.Hooks{})
 	require.NoError(t, err)
 	v := out.Result.Verify
 	require.Equal(t, &results.Verify{Acked: 40, ByQueue: 40, ByScan: 40, TookS: v.TookS}, v)
@@ -213,8 +213,8 @@ func TestKillProvesTheClass(t *testing.T) {
 // Proves that no fault of a log is hidden.
 func TestFaults(t *testing.T) {
 	w := workload("pebble")
-	try := func(d *Driver) (*bench.Outcome, error) {
-		return bench.Task{Workload: w, Part: results.PartOpen, RatePerS: 2000}.Run(t.Context(), d, t.TempDir(), bench.Hooks{})
+	try := func(d *Driver) (*harness.Outcome, error) {
+		return harness.Task{Workload: w, Part: results.PartOpen, RatePerS: 2000}.Run(t.Context(), d, t.TempDir(), harness.Hooks{})
 	}
 	with := func(fault string) *results.Result {
 		d := plainDriver(t, "pebble", fault)

@@ -14,14 +14,14 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/bench"
 	"rmq/internal/base/vfs"
 	"rmq/internal/bench/driver/peer"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/guest"
 	"rmq/internal/lab/ring"
 	"rmq/internal/measure/factor"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // patience bounds the wait for counters, and for a log to close.
@@ -30,10 +30,10 @@ const patience = 2 * time.Minute
 // ringSlots are for all threads together, and last the fastest log for a tenth of a second or more. Tests change it.
 var ringSlots = 1 << 20
 
-// session is one log under load. It implements [bench.Session], and the methods that package bench needs of a guest.
+// session is one log under load. It implements [harness.Session], and the methods that package bench needs of a guest.
 type session struct {
 	driver    *Driver
-	config    bench.Config
+	config    harness.Config
 	process   *process        // nil once the log is closed
 	life      context.Context //nolint:containedctx // Counters and Close have none, and must not hold up an interrupt
 	options   guest.Args
@@ -79,14 +79,14 @@ func (s *session) open(ctx context.Context) error {
 	return err
 }
 
-func (s *session) Abilities() bench.SessionAbilities {
-	return bench.SessionAbilities{Target: &s.target}
+func (s *session) Abilities() harness.SessionAbilities {
+	return harness.SessionAbilities{Target: &s.target}
 }
 
 // Config is empty, because a run keeps one as that of rmq. The target has the settings.
 func (s *session) Config() map[string]string { return nil }
 
-func (s *session) Sender([]*bench.Op) (bench.Sender, error) { return nil, errors.ErrUnsupported }
+func (s *session) Sender([]*harness.Op) (harness.Sender, error) { return nil, errors.ErrUnsupported }
 
 func (s *session) Thread(ctx context.Context, l ring.Load) (*ring.Ring, error) {
 	s.life = ctx
@@ -124,9 +124,9 @@ func (s *session) count() guest.Args {
 }
 
 // Counters counts the CPU time in which the guest makes the load as that of a client.
-func (s *session) Counters() bench.Counters {
+func (s *session) Counters() harness.Counters {
 	counts := s.count()
-	c := bench.Counters{
+	c := harness.Counters{
 		LogBytes: counts.Int("bytes"), Unprepared: counts.Int("unprepared"), CompileNanos: s.compilers.Nanos(), ClientNanos: new(int64),
 	}
 	if counts.Has("syncs") {
@@ -146,7 +146,7 @@ func (s *session) Counters() bench.Counters {
 func (s *session) Sync(context.Context) error { return vfs.OS.SyncFS(s.config.Dir) }
 
 // Verify reads the log in a new process, so that the measured one compiles no code for it.
-func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
+func (s *session) Verify(ctx context.Context, a *harness.Auditor) error {
 	if err := s.Close(); err != nil {
 		return err
 	}
@@ -167,12 +167,12 @@ func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
 }
 
 // audit passes records to the auditor, and returns the offset of the last.
-func (s *session) audit(r io.Reader, a *bench.Auditor) (offset int64, err error) {
+func (s *session) audit(r io.Reader, a *harness.Auditor) (offset int64, err error) {
 	each := int32(s.config.Cell.Queues)
 	current := int32(guest.Scan)
 	reader := a.Queue("log", 0) // a log without queues is its only one
 	var header [guest.RecordHeader]byte
-	buf := make([]byte, bench.MaxSizeBytes)
+	buf := make([]byte, harness.MaxSizeBytes)
 	for {
 		if _, err := io.ReadFull(r, header[:]); err != nil {
 			return offset, err
@@ -183,7 +183,7 @@ func (s *session) audit(r io.Reader, a *bench.Auditor) (offset int64, err error)
 		}
 		offset = int64(binary.BigEndian.Uint64(header[4:]))
 		size := binary.BigEndian.Uint32(header[12:])
-		if size > bench.MaxSizeBytes {
+		if size > harness.MaxSizeBytes {
 			return offset, fmt.Errorf("the record at %d has %d bytes", offset, size)
 		}
 		body := buf[:size]

@@ -14,9 +14,9 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"rmq/internal/measure/report"
+	"rmq/internal/measure/results"
 	"rmq/replication/modes"
-	"rmq/results"
-	"rmq/results/report"
 )
 
 // File holds a [Run].

@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Proves that the headline calls a group nearly idle only at the default load.

@@ -18,7 +18,7 @@ import (
 	"rmq/cmd/rmqbench/internal/outage"
 	"rmq/cmd/rmqbench/internal/sweep"
 	"rmq/internal/measure/factor"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Every clone gets the archive, so a run keeps its figures, and histograms only if they fit into these bytes.

@@ -8,9 +8,9 @@ import (
 
 	"rmq/internal/measure/factor"
 	"rmq/internal/measure/page"
+	"rmq/internal/measure/report"
+	"rmq/internal/measure/results"
 	"rmq/internal/measure/verdict"
-	"rmq/results"
-	"rmq/results/report"
 )
 
 // The drivers of rmq that have the same client as a rival's. Each has a table of its own.

@@ -5,9 +5,9 @@ import (
 	"maps"
 
 	"rmq/internal/measure/page"
+	"rmq/internal/measure/results"
 	"rmq/internal/measure/verdict"
 	"rmq/replication/modes"
-	"rmq/results"
 )
 
 // These are printed in place of a figure, and of a verdict, that was not measured.

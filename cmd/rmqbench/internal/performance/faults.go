@@ -10,9 +10,9 @@ import (
 
 	"rmq/cmd/rmqbench/internal/outage"
 	"rmq/internal/measure/factor"
+	"rmq/internal/measure/report"
+	"rmq/internal/measure/results"
 	"rmq/internal/measure/verdict"
-	"rmq/results"
-	"rmq/results/report"
 )
 
 // failoverRows has the kills of each system's leader, the fastest first.

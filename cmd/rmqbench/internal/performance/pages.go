@@ -9,8 +9,8 @@ import (
 	"text/template"
 	"time"
 
-	"rmq/results"
-	"rmq/results/report"
+	"rmq/internal/measure/report"
+	"rmq/internal/measure/results"
 )
 
 // The files that belong to the page, relative to its directory.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/internal/measure/verdict"
 )
 
@@ -90,7 +90,7 @@ func (r *Report) repeatRows() (t rows) {
 			drivers = append(drivers, side.Cell.Driver)
 		}
 		command := "bin/rmqbench --driver=" + strings.Join(drivers, ",") + " " + h.flags + " --max-rounds=30"
-		if seconds := r.runs[c.step].Run().Manifest.DurS; seconds > bench.LongestInTurns.Seconds() {
+		if seconds := r.runs[c.step].Run().Manifest.DurS; seconds > harness.LongestInTurns.Seconds() {
 			command += fmt.Sprintf(" --duration=%gs --segment=64MiB", seconds)
 		}
 		t.add(h.label, "`"+command+"`")

@@ -25,8 +25,8 @@ import (
 
 	"rmq/cmd/rmqbench/internal/outage"
 	"rmq/cmd/rmqbench/internal/sweep"
-	"rmq/results"
-	"rmq/results/report"
+	"rmq/internal/measure/report"
+	"rmq/internal/measure/results"
 )
 
 // The steps of bench/report.mk. Each is a directory.

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"rmq/internal/measure/factor"
+	"rmq/internal/measure/results"
 	"rmq/replication/modes"
-	"rmq/results"
 )
 
 var replications = []string{modes.None, modes.Async, modes.Sync, modes.SyncFailover, modes.Raft}

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 
 	"rmq/cmd/rmqbench/internal/outage"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // kinds has the file that marks each kind of directory. A directory with several counts as the first.

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/resultstest"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 func load(t *testing.T, dir string) *results.Run {

@@ -8,7 +8,7 @@ import (
 	"strconv"
 
 	"rmq/cmd/rmqbench/internal/outage"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // RowDir returns the directory of the run behind a row of powercut.json or outages.json.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // matrix is a row of a table that one call of rmqbench run measures, in interleaved rounds.

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/resultstest"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // TestGrowthComparesRounds makes up a run in which the second setting costs twice the CPU and half as much memory more in each turn,

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"rmq/internal/measure/factor"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 
 	"rmq/client"
 	"rmq/internal/lab/grpcclient"
+	"rmq/internal/measure/results"
 	v2 "rmq/internal/wire/v2"
-	"rmq/results"
 )
 
 var invisibleSweep = scenarioSweep("invisible",

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"rmq/client"
+	"rmq/internal/measure/results"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
-	"rmq/results"
 )
 
 var liteSweep = scenarioSweep("lite",

@@ -13,13 +13,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/bench"
 	"rmq/client"
 	"rmq/internal/base/host"
 	"rmq/internal/base/run"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/measure/results"
 	"rmq/remoting/protocol"
-	"rmq/results"
 )
 
 // scenario is a point whose steps are no steady load. It runs on a new broker, and returns its table.
@@ -230,8 +230,8 @@ func (b *broker) cpuUS(f func()) float64 {
 	return float64(*b.counters().CPUNanos-*before.CPUNanos) / 1e3
 }
 
-func (b *broker) counters() bench.Counters {
-	c := bench.Counters{CPUNanos: new(int64), RSSAnonBytes: new(int64)}
+func (b *broker) counters() harness.Counters {
+	c := harness.Counters{CPUNanos: new(int64), RSSAnonBytes: new(int64)}
 	c.AddProcess(b.node.PID())
 	return c
 }

@@ -21,8 +21,8 @@ import (
 
 	"rmq/internal/base/host"
 	"rmq/internal/measure/page"
+	"rmq/internal/measure/results"
 	"rmq/internal/measure/verdict"
-	"rmq/results"
 )
 
 // Options are the settings of one invocation. A sweep reads only those for which it has a default.

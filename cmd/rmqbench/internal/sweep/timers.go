@@ -9,7 +9,7 @@ import (
 
 	"rmq/client"
 	"rmq/internal/base/run"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 var timersSweep = scenarioSweep("timers",

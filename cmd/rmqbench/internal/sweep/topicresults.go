@@ -1,8 +1,8 @@
 package sweep
 
 import (
-	"rmq/results"
-	"rmq/results/report"
+	"rmq/internal/measure/report"
+	"rmq/internal/measure/results"
 )
 
 // TopicResults is a sweep over topics, for a page that has other results too.

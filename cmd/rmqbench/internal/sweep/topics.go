@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
-	"rmq/bench"
 	"rmq/internal/base/host"
-	"rmq/results"
+	"rmq/internal/bench/harness"
+	"rmq/internal/measure/results"
 )
 
 var topicsSweep = &Sweep{
@@ -196,11 +196,11 @@ func (r topicRun) measure(ctx context.Context, o *Options, dir string) error {
 	warm := min(warmup, o.Duration)
 	kind := "ordinary"
 	if r.system.lite {
-		kind = bench.TopicsLite
+		kind = harness.TopicsLite
 	}
 	limit := patientSteps*o.Patience + warm + o.Duration
 	if !r.system.ours() {
-		limit += bench.LongestWarmup(o.ServerWarmup) + searchLimit
+		limit += harness.LongestWarmup(o.ServerWarmup) + searchLimit
 	}
 	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -10,9 +10,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/resultstest"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // makeUp writes the run of a point.
@@ -21,7 +21,7 @@ func makeUp(t *testing.T, o *Options, p topicRun, perS float64, searches ...*res
 	cells := resultstest.Matrix([]string{"async"}, []int{p.topics}, []int{4})
 	store, err := resultstest.Write(filepath.Join(o.Out, p.String()), resultstest.Options{Cells: cells, Reps: 1, Edit: func(r *results.Rep) {
 		r.Closed.Throughput.AckedPerS = perS
-		r.Closed.Phases = []results.Phase{{Name: bench.PhaseRestart, StartS: 3, EndS: 4.5}}
+		r.Closed.Phases = []results.Phase{{Name: harness.PhaseRestart, StartS: 3, EndS: 4.5}}
 	}})
 	require.NoError(t, err)
 	run, err := store.Load()

@@ -9,10 +9,10 @@ import (
 	"strconv"
 	"strings"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
+	"rmq/internal/measure/report"
+	"rmq/internal/measure/results"
 	"rmq/internal/measure/verdict"
-	"rmq/results"
-	"rmq/results/report"
 )
 
 var (
@@ -169,7 +169,7 @@ func liteRatios(o *Options) (_ table, headline string) {
 	lagUS := 0.0
 	for _, r := range many {
 		for _, e := range r.Events {
-			if e.Kind == bench.EventLiteIndex {
+			if e.Kind == harness.EventLiteIndex {
 				lagUS = max(lagUS, e.TookUS)
 			}
 		}

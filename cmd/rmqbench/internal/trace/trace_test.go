@@ -11,15 +11,15 @@ import (
 
 	"rmq/engine/storetool"
 	"rmq/internal/disk/format"
+	"rmq/internal/lab/migration"
 	"rmq/internal/measure/traffic"
 	"rmq/message"
-	"rmq/test/migration"
 )
 
 // Apache's stores have delayed, timed, transactional and retried messages. Each is one row, with its size.
 // A producer gives each message a key, which the broker's copies repeat.
 func TestEachMessageOnce(t *testing.T) {
-	archives, err := filepath.Glob("../../../../test/migration/testdata/*.tar.gz")
+	archives, err := filepath.Glob("../../../../internal/lab/migration/testdata/*.tar.gz")
 	require.NoError(t, err)
 	require.NotEmpty(t, archives)
 	for _, archive := range archives {

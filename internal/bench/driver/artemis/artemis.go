@@ -14,10 +14,10 @@ import (
 
 	"github.com/Azure/go-amqp"
 
-	"rmq/bench"
 	"rmq/internal/base/vfs"
 	"rmq/internal/bench/driver/peer"
-	"rmq/results"
+	"rmq/internal/bench/harness"
+	"rmq/internal/measure/results"
 )
 
 // library is the jar whose presence and version identify the installation.
@@ -38,7 +38,7 @@ func (system) Missing(home string) string {
 
 func (system) Setting(c results.Cell) (peer.Setting, error) {
 	if c.Mode().Replicated() {
-		return peer.Setting{}, &bench.UnsupportedError{
+		return peer.Setting{}, &harness.UnsupportedError{
 			Why: "artemis has no group of three: it copies to one backup, which takes over as a whole; use --repl=none",
 		}
 	}
@@ -323,7 +323,7 @@ func (a *client) Read(
 	take func(queue int32, offset int64, body []byte),
 ) error {
 	if a.cell.Consumers > 0 {
-		return bench.ErrConsumed
+		return harness.ErrConsumed
 	}
 	read := func(name string, take func(offset int64, body []byte)) error {
 		return a.readQueue(ctx, name, take)

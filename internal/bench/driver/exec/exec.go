@@ -17,12 +17,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/bench"
 	"rmq/internal/base/host"
 	"rmq/internal/base/run"
 	"rmq/internal/bench/driver/peer"
+	"rmq/internal/bench/harness"
 	"rmq/internal/measure/pending"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Prefix of the drivers that are programs: --driver=exec:PROGRAM.
@@ -55,7 +55,7 @@ func (System) Missing(string) string { return "" }
 func (s System) Setting(results.Cell) (peer.Setting, error) {
 	if _, err := exec.LookPath(s.Program); err != nil {
 		why := fmt.Sprintf("--driver=%s: %v: name a program that can be run", s.Name(), err)
-		return peer.Setting{}, &bench.UnsupportedError{Why: why}
+		return peer.Setting{}, &harness.UnsupportedError{Why: why}
 	}
 	return peer.Setting{}, nil
 }

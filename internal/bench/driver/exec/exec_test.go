@@ -15,11 +15,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/bench"
 	"rmq/internal/bench/driver/exec"
 	"rmq/internal/bench/driver/peer"
+	"rmq/internal/bench/harness"
 	_ "rmq/internal/lab/labtest" // the disk may be nearly full
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // TestMain is the program of the other end when the test starts itself.
@@ -83,12 +83,12 @@ func run(t *testing.T, repl string) (*results.Store, error) {
 	self, err := os.Executable()
 	require.NoError(t, err)
 	name := exec.Prefix + self
-	return bench.Run(t.Context(), bench.Plan{
+	return harness.Run(t.Context(), harness.Plan{
 		Cells: []results.Cell{{Driver: name, Flush: "async", Repl: repl, Write: "pwrite", Topics: 2, Queues: 2, SizeBytes: 256, Producers: 4, Window: 2,
 			Arrival: "uniform", Keys: "uniform", Entropy: 1, Rate: "max"}},
 		Reps: 1, OutDir: filepath.Join(t.TempDir(), "run"),
-		Base:    bench.Workload{Duration: 300 * time.Millisecond, Grace: 20 * time.Second, Seed: 2, Workers: 2, MaxBytes: 1 << 20},
-		Drivers: map[string]bench.Driver{name: peer.New(exec.System{Program: self}, "")},
+		Base:    harness.Workload{Duration: 300 * time.Millisecond, Grace: 20 * time.Second, Seed: 2, Workers: 2, MaxBytes: 1 << 20},
+		Drivers: map[string]harness.Driver{name: peer.New(exec.System{Program: self}, "")},
 	})
 }
 

@@ -14,7 +14,7 @@ import (
 
 	"rmq/internal/base/run"
 	"rmq/internal/bench/driver/peer"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Serve is the other end of the pipe, for programs in Go. It answers requests through the client that connect returns,

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"rmq/bench"
 	"rmq/internal/bench/driver/wire"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/grpcclient"
 )
 
@@ -39,7 +39,7 @@ func Dial(ctx context.Context, addr string, p wire.Pop) (wire.Port, error) {
 			return nil, err
 		}
 	}
-	return &port{client: c, id: id, wish: wish, ack: cmp.Or(p.Ack, bench.AckEach)}, nil
+	return &port{client: c, id: id, wish: wish, ack: cmp.Or(p.Ack, harness.AckEach)}, nil
 }
 
 // port implements [wire.Port].
@@ -59,10 +59,10 @@ func (p *port) Pop(ctx context.Context, take func(body []byte)) (int, error) {
 	for _, m := range all {
 		take(m.Body)
 	}
-	if len(all) == 0 || p.ack == bench.AckNone {
+	if len(all) == 0 || p.ack == harness.AckNone {
 		return len(all), err
 	}
-	if p.ack == bench.AckBatch {
+	if p.ack == harness.AckBatch {
 		return len(all), p.client.Ack(ctx, p.wish, all...)
 	}
 

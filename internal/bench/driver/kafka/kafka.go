@@ -15,12 +15,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"rmq/bench"
 	"rmq/internal/bench/driver/peer"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/repeat"
 	"rmq/internal/measure/factor"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // library is the jar whose presence and version identify the installation.
@@ -82,7 +82,7 @@ const factorBatchSize = "batch_size"
 // Settings implements [peer.Tunable]. Kafka's documentation trades latency for throughput by linger.ms and batch.size.
 // Smaller batches change the partition more often, which lets the partitions of a topic sync and replicate side by side.
 func (system) Settings(c results.Cell) []map[string]string {
-	if !bench.Pipelined(c) {
+	if !harness.Pipelined(c) {
 		return nil
 	}
 	all := []map[string]string{{peer.FactorLinger: "1ms"}, {peer.FactorLinger: "5ms"}}
@@ -217,10 +217,10 @@ func (k *client) MakeTopics(ctx context.Context, topics []string) error {
 	if k.cell.Flush == "sync" {
 		set("flush.messages", "1")
 	}
-	if bench.Steady(k.cell) {
+	if harness.Steady(k.cell) {
 		each := peer.RetainEach(k.cell)
 		set("retention.bytes", strconv.FormatInt(each, 10))
-		set("segment.bytes", strconv.FormatInt(bench.RetainedSegment(each), 10))
+		set("segment.bytes", strconv.FormatInt(harness.RetainedSegment(each), 10))
 	}
 
 	// The controller bounds the records of one request.

@@ -12,10 +12,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"rmq/bench"
 	"rmq/internal/bench/driver/peer"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // launcher runs the tool, which has one producer, several times in one JVM.
@@ -43,7 +43,7 @@ const (
 
 // Tool implements [peer.Refereed]. The tool has no window, so the size of its buffer bounds the messages in flight.
 func (system) Tool(c results.Cell) *peer.Tool {
-	connections := bench.Connections(c)
+	connections := harness.Connections(c)
 	window := c.Producers * c.Window / connections
 	buffer := window*(c.SizeBytes+recordOverhead) + batchOverhead
 	batch := cmp.Or(int(c.Bytes(factorBatchSize)), 1_000_000)

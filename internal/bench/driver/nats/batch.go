@@ -9,10 +9,10 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/synadia-io/orbit.go/jetstreamext"
 
-	"rmq/bench"
 	"rmq/internal/base/run"
 	"rmq/internal/bench/driver/peer"
-	"rmq/results"
+	"rmq/internal/bench/harness"
+	"rmq/internal/measure/results"
 )
 
 // factorPublish is "batch" for fast batch publishing. Without it each message has an acknowledgement of its own.
@@ -22,7 +22,7 @@ func batched(c results.Cell) bool { return c.Extra[factorPublish] == "batch" }
 
 // Settings implements [peer.Tunable]. A batch belongs to one stream, so it needs many messages for the same topic.
 func (system) Settings(c results.Cell) []map[string]string {
-	if !bench.Pipelined(c) || c.Topics > 1 && !bench.Lite(c) {
+	if !harness.Pipelined(c) || c.Topics > 1 && !harness.Lite(c) {
 		return nil
 	}
 	return []map[string]string{{factorPublish: "batch"}}
@@ -59,7 +59,7 @@ func newBatcher(conn *nats.Conn, js jetstream.JetStream, c results.Cell, n int) 
 	b := &batcher{
 		conn: conn, js: js, queue: int32(n % c.Queues),
 		flow:  flow,
-		next:  make(chan *peer.Message, max(c.Window, bench.DefaultOpenWindow)),
+		next:  make(chan *peer.Message, max(c.Window, harness.DefaultOpenWindow)),
 		group: run.New(context.Background(), "nats/batch"),
 	}
 	b.group.Go("publish", func(ctx context.Context) error {

@@ -16,11 +16,11 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"rmq/bench"
 	"rmq/internal/bench/driver/peer"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/measure/pending"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 const program = "nats-server"
@@ -65,7 +65,7 @@ func (system) Describe(home string, c results.Cell) results.Target {
 			"streams":       strconv.Itoa(c.Topics * c.Queues),
 		},
 	}
-	if bench.Lite(c) {
+	if harness.Lite(c) {
 		t.Config["streams"] = "1"
 	}
 	if c.Mode().Replicated() {
@@ -182,10 +182,10 @@ func (c *client) MakeTopics(ctx context.Context, topics []string) error {
 
 				AllowBatchPublish: batched(c.cell),
 			}
-			if bench.Steady(c.cell) {
+			if harness.Steady(c.cell) {
 				conf.MaxBytes = peer.RetainEach(c.cell)
 			}
-			if bench.Lite(c.cell) {
+			if harness.Lite(c.cell) {
 				conf.Subjects[0] += ".*"
 			}
 			s, err := c.js.CreateOrUpdateStream(ctx, conf)

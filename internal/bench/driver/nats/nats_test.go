@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/bench/driver/peer"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // serve plays a server that responds to each body of one line with what respond returns, unless that is empty.

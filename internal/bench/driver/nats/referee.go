@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"rmq/bench"
 	"rmq/internal/bench/driver/peer"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // mostTools bounds the processes of the tool, each of which loads one stream.
@@ -21,7 +21,7 @@ const mostTools = 16
 // Tool implements [peer.Refereed].
 func (system) Tool(c results.Cell) *peer.Tool {
 	if batched(c) {
-		c.Queues = min(c.Queues, bench.Connections(c)) // as a batcher does
+		c.Queues = min(c.Queues, harness.Connections(c)) // as a batcher does
 	}
 	queues, each, window := peer.Senders(c)
 	if queues > mostTools {

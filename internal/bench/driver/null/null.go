@@ -7,19 +7,19 @@ import (
 	"errors"
 	"sync"
 
-	"rmq/bench"
 	"rmq/internal/base/run"
+	"rmq/internal/bench/harness"
 	"rmq/message"
 )
 
-// Driver implements [bench.Driver].
+// Driver implements [harness.Driver].
 type Driver struct{}
 
 // Name is "null".
 func (Driver) Name() string { return "null" }
 
 // Open starts the goroutine that completes messages.
-func (Driver) Open(ctx context.Context, c bench.Config) (bench.Session, error) {
+func (Driver) Open(ctx context.Context, c harness.Config) (harness.Session, error) {
 	group := run.New(context.WithoutCancel(ctx), "null")
 	s := &session{group: group}
 	s.cond.L = &s.mu
@@ -29,15 +29,15 @@ func (Driver) Open(ctx context.Context, c bench.Config) (bench.Session, error) {
 
 var errClosed = errors.New("driver is closed")
 
-// session completes the messages of its senders on one goroutine, the completer. It implements [bench.Session].
+// session completes the messages of its senders on one goroutine, the completer. It implements [harness.Session].
 type session struct {
 	group *run.Group
 
 	mu     sync.Mutex // guards what follows
 	cond   sync.Cond  // something is pending, or closed
-	queue  []*bench.Op
-	spare  []*bench.Op // the last batch, reused as the next queue
-	idle   bool        // the completer waits on cond
+	queue  []*harness.Op
+	spare  []*harness.Op // the last batch, reused as the next queue
+	idle   bool          // the completer waits on cond
 	closed bool
 	bytes  int64
 }
@@ -68,29 +68,29 @@ func (s *session) complete(context.Context) error {
 	}
 }
 
-// sender implements [bench.Sender].
+// sender implements [harness.Sender].
 type sender struct {
 	s     *session
 	bytes int64 // encoded since the last Send
 }
 
-func (s *session) Abilities() bench.SessionAbilities {
-	return bench.SessionAbilities{Neighbour: s.Sender}
+func (s *session) Abilities() harness.SessionAbilities {
+	return harness.SessionAbilities{Neighbour: s.Sender}
 }
 
-func (s *session) Sender([]*bench.Op) (bench.Sender, error) {
+func (s *session) Sender([]*harness.Op) (harness.Sender, error) {
 	return &sender{s: s}, nil
 }
 
-// Encode implements [bench.Sender]. It looks at the message and keeps nothing.
-func (n *sender) Encode(_ *bench.Op, m *message.Message) (int, error) {
+// Encode implements [harness.Sender]. It looks at the message and keeps nothing.
+func (n *sender) Encode(_ *harness.Op, m *message.Message) (int, error) {
 	size := message.MinRecordBytes + len(m.Body) + len(m.Topic) + len(m.Properties)
 	n.bytes += int64(size)
 	return size, nil
 }
 
-// Send implements [bench.Sender].
-func (n *sender) Send(ops []*bench.Op) {
+// Send implements [harness.Sender].
+func (n *sender) Send(ops []*harness.Op) {
 	s := n.s
 	s.mu.Lock()
 	if s.closed {
@@ -113,18 +113,18 @@ func (n *sender) Send(ops []*bench.Op) {
 	}
 }
 
-func (s *session) Counters() bench.Counters {
+func (s *session) Counters() harness.Counters {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return bench.Counters{LogBytes: s.bytes}
+	return harness.Counters{LogBytes: s.bytes}
 }
 
 func (s *session) Config() map[string]string { return nil }
 
 func (s *session) Sync(context.Context) error { return nil }
 
-func (s *session) Verify(context.Context, *bench.Auditor) error {
-	return bench.ErrNothingStored
+func (s *session) Verify(context.Context, *harness.Auditor) error {
+	return harness.ErrNothingStored
 }
 
 func (s *session) Close() error {

@@ -9,10 +9,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
-	"rmq/bench"
 	"rmq/internal/bench/driver/null"
+	"rmq/internal/bench/harness"
 	_ "rmq/internal/lab/labtest" // the disk may be nearly full
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -23,10 +23,10 @@ func TestNullRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cell := results.Cell{Driver: "null", Flush: "async", Repl: "none", Write: "pwrite", Topics: 4, Queues: 2, SizeBytes: 256, Producers: 4, Window: 2,
 			Arrival: "poisson", Keys: "uniform", Entropy: 1, Rate: "5000"}
-		st, err := bench.Run(t.Context(), bench.Plan{
+		st, err := harness.Run(t.Context(), harness.Plan{
 			Cells: []results.Cell{cell}, Reps: 1, OutDir: filepath.Join(t.TempDir(), "run"), Sleep: time.Sleep,
-			Base:    bench.Workload{Duration: time.Second, Warmup: 100 * time.Millisecond, Grace: time.Second, Seed: 2, Workers: 2},
-			Drivers: map[string]bench.Driver{"null": null.Driver{}},
+			Base:    harness.Workload{Duration: time.Second, Warmup: 100 * time.Millisecond, Grace: time.Second, Seed: 2, Workers: 2},
+			Drivers: map[string]harness.Driver{"null": null.Driver{}},
 		})
 		require.NoError(t, err)
 		run, err := st.Load()
@@ -49,10 +49,10 @@ func BenchmarkHarness(b *testing.B) {
 	var acked, cpu, allocs float64
 	n := 0
 	for b.Loop() {
-		st, err := bench.Run(b.Context(), bench.Plan{
+		st, err := harness.Run(b.Context(), harness.Plan{
 			Cells: []results.Cell{cell}, Reps: 1, OutDir: filepath.Join(b.TempDir(), "run"),
-			Base:    bench.Workload{Duration: 500 * time.Millisecond, Warmup: 100 * time.Millisecond, Grace: time.Second, Seed: 2, Workers: 1},
-			Drivers: map[string]bench.Driver{"null": null.Driver{}},
+			Base:    harness.Workload{Duration: 500 * time.Millisecond, Warmup: 100 * time.Millisecond, Grace: time.Second, Seed: 2, Workers: 1},
+			Drivers: map[string]harness.Driver{"null": null.Driver{}},
 		})
 		require.NoError(b, err)
 		run, err := st.Load()

@@ -11,16 +11,16 @@ import (
 	"sync"
 	"time"
 
-	"rmq/bench"
 	"rmq/internal/base/host"
 	"rmq/internal/base/run"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/wan"
 	"rmq/internal/measure/factor"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
-// Driver implements [bench.Driver] for one system.
+// Driver implements [harness.Driver] for one system.
 type Driver struct {
 	System
 	Keep bool // keep the files of the servers after they have ended
@@ -43,14 +43,14 @@ func New(s System, home string) *Driver {
 	}
 }
 
-// unsupported returns a *bench.UnsupportedError with this reason.
+// unsupported returns a *harness.UnsupportedError with this reason.
 func unsupported(format string, args ...any) error {
-	return &bench.UnsupportedError{Why: fmt.Sprintf(format, args...)}
+	return &harness.UnsupportedError{Why: fmt.Sprintf(format, args...)}
 }
 
 // Abilities declares the methods that follow, and the settings and the referee of the system.
-func (d *Driver) Abilities() bench.DriverAbilities {
-	can := bench.DriverAbilities{Can: d.Can, Shared: d.Shared, Keeps: d.Keeps, Cold: d.Cold, Compiles: d.compiles, Referee: d.referee}
+func (d *Driver) Abilities() harness.DriverAbilities {
+	can := harness.DriverAbilities{Can: d.Can, Shared: d.Shared, Keeps: d.Keeps, Cold: d.Cold, Compiles: d.compiles, Referee: d.referee}
 	can.Turn = d.turn
 	can.Version = func(c results.Cell) string { return fmt.Sprint(d.described(c)) }
 	if t, ok := d.System.(Tunable); ok {
@@ -59,7 +59,7 @@ func (d *Driver) Abilities() bench.DriverAbilities {
 	return can
 }
 
-// turn implements [bench.DriverAbilities].Turn.
+// turn implements [harness.DriverAbilities].Turn.
 func (d *Driver) turn(c results.Cell) time.Duration {
 	if factor.External.Of(c.Driver) {
 		return 0 // nobody has compared its turns with long rounds
@@ -72,7 +72,7 @@ func (d *Driver) Can(c results.Cell) error {
 	if c.Consumers > 0 && !Consumes(d.System) {
 		return unsupported("--consumers=%d: rmqbench has none for %s: leave the flag out", c.Consumers, d.Name())
 	}
-	if _, ok := d.System.(Subdivided); !ok && bench.Lite(c) {
+	if _, ok := d.System.(Subdivided); !ok && harness.Lite(c) {
 		return unsupported("--topic-kind=lite: rmqbench has none for %s: use ordinary", d.Name())
 	}
 	if c.Extra["target"] != "" {
@@ -139,8 +139,8 @@ func (d *Driver) described(c results.Cell) results.Target {
 	return t
 }
 
-// Open implements [bench.Driver].
-func (d *Driver) Open(ctx context.Context, c bench.Config) (_ bench.Session, err error) {
+// Open implements [harness.Driver].
+func (d *Driver) Open(ctx context.Context, c harness.Config) (_ harness.Session, err error) {
 	workers := max(1, c.Workers)
 	s := &session{
 		driver: d,
@@ -169,7 +169,7 @@ func (d *Driver) Open(ctx context.Context, c bench.Config) (_ bench.Session, err
 }
 
 // serve returns the server for a cell. It thaws a frozen one or starts a new one.
-func (d *Driver) serve(ctx context.Context, c bench.Config) (*Server, error) {
+func (d *Driver) serve(ctx context.Context, c harness.Config) (*Server, error) {
 	set, err := d.Setting(c.Cell)
 	if err != nil {
 		return nil, err
@@ -255,7 +255,7 @@ func (d *Driver) Close() error {
 }
 
 // load opens the session of a [Loader], on a server of the driver or on an external cluster.
-func (s *session) load(ctx context.Context, l Loader) (bench.Session, error) {
+func (s *session) load(ctx context.Context, l Loader) (harness.Session, error) {
 	h := &held{holder: s}
 	server := s.server
 	var frozen []int
@@ -282,18 +282,18 @@ func (s *session) load(ctx context.Context, l Loader) (bench.Session, error) {
 
 // held is the session of a [Loader] with the server that it loads.
 type held struct {
-	bench.Session
+	harness.Session
 	holder *session // has the server, and a client only for a fault
 }
 
-func (h *held) Abilities() bench.SessionAbilities {
-	can := bench.AbilitiesOf(h.Session)
+func (h *held) Abilities() harness.SessionAbilities {
+	can := harness.AbilitiesOf(h.Session)
 	can.Target = new(h.holder.describe())
 	can.Fault = h.holder.fault
 	return can
 }
 
-func (h *held) Counters() bench.Counters {
+func (h *held) Counters() harness.Counters {
 	c := h.Session.Counters()
 	if s := h.holder.server; s != nil {
 		c.CompileNanos = s.compilers.Nanos()
@@ -301,15 +301,15 @@ func (h *held) Counters() bench.Counters {
 	return c
 }
 
-// Verify implements [bench.Session].
-func (h *held) Verify(ctx context.Context, a *bench.Auditor) error {
+// Verify implements [harness.Session].
+func (h *held) Verify(ctx context.Context, a *harness.Auditor) error {
 	if err := h.holder.restart(ctx); err != nil {
 		return err
 	}
 	return h.Session.Verify(ctx, a)
 }
 
-// Close implements [bench.Session]. The server stays and is frozen.
+// Close implements [harness.Session]. The server stays and is frozen.
 func (h *held) Close() error {
 	return errors.Join(h.Session.Close(), h.holder.Close())
 }

@@ -10,10 +10,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/measure/factor"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Leading is a [Client] of a group that can find the node that leads a topic.
@@ -22,7 +22,7 @@ type Leading interface {
 	Leader(ctx context.Context, topic string) (process string, err error)
 }
 
-// readRest is [bench.Victim].Rest.
+// readRest is [harness.Victim].Rest.
 const readRest = 15 * time.Second
 
 // readStall is the time without a message after which a read begins again. Tests shorten it.
@@ -41,7 +41,7 @@ func (d *Driver) canFault(c results.Cell) error {
 		return unsupported("--fault=machine works only with brokers of rmq, not with %s: use kill or freeze", d.Name())
 	case c.Fault() == results.FaultKill && c.Mode().HasSlaves():
 		return unsupported("--fault=kill: rmqbench cannot promote a slave of %s: use --repl=none or group", d.Name())
-	case c.Consumers > 0 && !loads || bench.Lite(c):
+	case c.Consumers > 0 && !loads || harness.Lite(c):
 		return unsupported("--fault with consumers or lite topics: rmqbench cannot audit %s then: measure them apart", d.Name())
 	}
 	return nil
@@ -55,21 +55,21 @@ type victim struct {
 	failed atomic.Bool      // a probe has failed since the last one was sent
 }
 
-// fault implements [bench.SessionAbilities].Fault.
-func (s *session) fault(ctx context.Context) (bench.Victim, error) {
+// fault implements [harness.SessionAbilities].Fault.
+func (s *session) fault(ctx context.Context) (harness.Victim, error) {
 	if err := s.connect(ctx); err != nil {
-		return bench.Victim{}, err
+		return harness.Victim{}, err
 	}
 	v := &victim{session: s, prober: s.newSender(nil)}
 	_, err := v.aim(ctx) // waits until another node could take over
-	armed := bench.Victim{Aim: v.aim, Recover: v.recover, Read: v.read, Rest: readRest}
+	armed := harness.Victim{Aim: v.aim, Recover: v.recover, Read: v.read, Rest: readRest}
 	if v.leader != nil || s.cell.Cell.Fault() == results.FaultFreeze {
 		armed.Probe = v.probe
 	}
 	return armed, err
 }
 
-func (v *victim) aim(ctx context.Context) (processes []bench.Process, _ error) {
+func (v *victim) aim(ctx context.Context) (processes []harness.Process, _ error) {
 	if c := v.cell.Cell; c.Fault() == results.FaultPowerCut || !c.Mode().Elects {
 		for _, p := range v.server.processes {
 			processes = append(processes, p)
@@ -90,7 +90,7 @@ func (v *victim) aim(ctx context.Context) (processes []bench.Process, _ error) {
 		v.leader = v.server.processes[i]
 		return err
 	})
-	return []bench.Process{v.leader}, err
+	return []harness.Process{v.leader}, err
 }
 
 func (v *victim) recover(ctx context.Context) error {
@@ -127,7 +127,7 @@ func (v *victim) probe(_ context.Context, done func(error)) {
 	m.Release()
 }
 
-func (v *victim) read(ctx context.Context, a *bench.Auditor) error {
+func (v *victim) read(ctx context.Context, a *harness.Auditor) error {
 	if err := v.server.revive(ctx, &endings{}); err != nil {
 		return err
 	}

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/bench"
 	"rmq/internal/base/run"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/repeat"
 )
 
@@ -56,7 +56,7 @@ func (s *session) Consume(ctx context.Context) error {
 
 	c := &consumers{
 		g:   run.New(s.group.Context(), s.driver.Name()+"/consumers"),
-		got: make([]atomic.Int64, bench.Groups(s.cell.Cell)),
+		got: make([]atomic.Int64, harness.Groups(s.cell.Cell)),
 	}
 	shares := share(s.cell.Topics, s.cell.Cell.Queues, n)
 	for group := range c.got {

@@ -9,9 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/bench"
 	"rmq/internal/bench/driver/peer"
-	"rmq/results"
+	"rmq/internal/bench/harness"
+	"rmq/internal/measure/results"
 )
 
 // slowJoiner is a system whose consumers join one by one, each after a call of Joined. They receive nothing.
@@ -57,8 +57,8 @@ func TestLoadWaitsForConsumers(t *testing.T) {
 		s := &slowJoiner{system: &system{}, client: &client{}, fault: fault, admit: make(chan struct{})}
 		d := peer.New(s, t.TempDir())
 		cell := results.Cell{Repl: "none", Queues: 4, Consumers: 3}
-		session, err := d.Open(t.Context(), bench.Config{
-			Cell:          cell.With(map[string]string{bench.FactorGroups: "2"}),
+		session, err := d.Open(t.Context(), harness.Config{
+			Cell:          cell.With(map[string]string{harness.FactorGroups: "2"}),
 			Dir:           t.TempDir(),
 			Topics:        []string{"T"},
 			GroupConsumer: func(int) func([]byte) { return nil },
@@ -105,7 +105,7 @@ func (s *unanswering) Follow(ctx context.Context, _, _, _ string, _ map[string][
 func TestConsumersAwaitSendsInFlight(t *testing.T) {
 	s := &unanswering{system: &system{}, client: &client{}, bodies: make(chan []byte)}
 	d := peer.New(s, t.TempDir())
-	session, err := d.Open(t.Context(), bench.Config{
+	session, err := d.Open(t.Context(), harness.Config{
 		Cell:          results.Cell{Repl: "none", Queues: 1, Producers: 1, Consumers: 1},
 		Dir:           t.TempDir(),
 		Topics:        []string{"T"},
@@ -113,7 +113,7 @@ func TestConsumersAwaitSendsInFlight(t *testing.T) {
 	})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, errors.Join(session.Close(), d.Close())) })
-	ops := []*bench.Op{{Slot: 0}, {Slot: 1}}
+	ops := []*harness.Op{{Slot: 0}, {Slot: 1}}
 	sender, err := session.Sender(ops)
 	require.NoError(t, err)
 	sender.Send(ops)

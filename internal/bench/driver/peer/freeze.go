@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"rmq/bench"
 	"rmq/internal/base/host"
 	"rmq/internal/base/run"
+	"rmq/internal/bench/harness"
 )
 
 const (
@@ -47,7 +47,7 @@ func awaitIdle(ctx context.Context, cpu func() time.Duration) {
 
 // cpu returns the CPU time that the processes have taken, or 0 where the system does not report it.
 func (s *Server) cpu() time.Duration {
-	used := bench.Counters{CPUNanos: new(int64)}
+	used := harness.Counters{CPUNanos: new(int64)}
 	for _, pid := range s.pids() {
 		used.AddProcess(pid)
 	}

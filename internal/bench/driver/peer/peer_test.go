@@ -16,12 +16,12 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
-	"rmq/bench"
 	"rmq/internal/base/host"
 	"rmq/internal/bench/driver/null"
 	"rmq/internal/bench/driver/peer"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/labtest"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -106,7 +106,7 @@ type watcher struct {
 
 func (watcher) Name() string { return "null" }
 
-func (w watcher) Open(ctx context.Context, c bench.Config) (bench.Session, error) {
+func (w watcher) Open(ctx context.Context, c harness.Config) (harness.Session, error) {
 	for _, pid := range w.pids {
 		state := ""
 		for end := time.Now().Add(20 * time.Second); state != "T" && time.Now().Before(end); time.Sleep(time.Millisecond) { // it stops once it is scheduled
@@ -121,16 +121,16 @@ func (w watcher) Open(ctx context.Context, c bench.Config) (bench.Session, error
 	return w.Driver.Open(ctx, c)
 }
 
-func plan(t *testing.T, s *system, drivers ...string) bench.Plan {
+func plan(t *testing.T, s *system, drivers ...string) harness.Plan {
 	var cells []results.Cell
 	for _, d := range drivers {
 		cells = append(cells, results.Cell{Driver: d, Flush: "async", Repl: "none", Write: "pwrite", Topics: 2, Queues: 2, SizeBytes: 256, Producers: 4, Window: 2,
 			Arrival: "uniform", Keys: "uniform", Entropy: 1, Rate: "max"})
 	}
-	return bench.Plan{
+	return harness.Plan{
 		Cells: cells, Reps: 2, OutDir: filepath.Join(t.TempDir(), "run"), ServerWarmup: 10 * time.Millisecond,
-		Base:    bench.Workload{Duration: 300 * time.Millisecond, Grace: 20 * time.Second, Seed: 2, Workers: 2, MaxBytes: 1 << 20},
-		Drivers: map[string]bench.Driver{"fake": peer.New(s, t.TempDir()), "null": watcher{system: s}},
+		Base:    harness.Workload{Duration: 300 * time.Millisecond, Grace: 20 * time.Second, Seed: 2, Workers: 2, MaxBytes: 1 << 20},
+		Drivers: map[string]harness.Driver{"fake": peer.New(s, t.TempDir()), "null": watcher{system: s}},
 	}
 }
 
@@ -139,7 +139,7 @@ func TestNeighbour(t *testing.T) {
 	p := plan(t, &system{}, "fake")
 	p.Cells[0] = p.Cells[0].With(map[string]string{results.FactorNeighbour: "1000"})
 	p.Reps = 1
-	st, err := bench.Run(t.Context(), p)
+	st, err := harness.Run(t.Context(), p)
 	require.NoError(t, err)
 	r, err := st.Load()
 	require.NoError(t, err)
@@ -156,7 +156,7 @@ func TestKilledServer(t *testing.T) {
 	p := plan(t, s, "fake")
 	p.Base.Duration = 50 * time.Millisecond
 	p.Base.Kill = true
-	st, err := bench.Run(t.Context(), p)
+	st, err := harness.Run(t.Context(), p)
 	require.NoError(t, err)
 	require.Len(t, s.pids, p.Reps)
 	run, err := st.Load()
@@ -171,7 +171,7 @@ func TestKilledServer(t *testing.T) {
 func TestServerServesAllBlocks(t *testing.T) {
 	labtest.Long(t)
 	s := &system{}
-	st, err := bench.Run(t.Context(), plan(t, s, "fake", "null"))
+	st, err := harness.Run(t.Context(), plan(t, s, "fake", "null"))
 	require.NoError(t, err)
 	require.Len(t, s.pids, 1)
 	require.True(t, s.rests)
@@ -207,7 +207,7 @@ func TestWarmServerIsMeasured(t *testing.T) {
 	p := plan(t, s, "fake")
 	peer.NoMemoryAside(t)
 	p.Cells[0].Rate = "50%"
-	_, err := bench.Run(t.Context(), p)
+	_, err := harness.Run(t.Context(), p)
 	require.NoError(t, err)
 	require.Len(t, s.pids, 2, "one in each block")
 }
@@ -259,8 +259,8 @@ func TestConnectionsShareEvenly(t *testing.T) {
 	s := &connected{system: &system{}}
 	p := plan(t, s.system, "fake")
 	p.Drivers["fake"] = peer.New(s, t.TempDir())
-	p.Reps, p.Cells[0].Extra = 1, map[string]string{bench.FactorConnections: "4"}
-	st, err := bench.Run(t.Context(), p)
+	p.Reps, p.Cells[0].Extra = 1, map[string]string{harness.FactorConnections: "4"}
+	st, err := harness.Run(t.Context(), p)
 	require.NoError(t, err)
 	require.Len(t, s.producers, 4)
 	for i, c := range s.producers {
@@ -283,7 +283,7 @@ type followed struct {
 type emptied struct{ *client }
 
 func (emptied) Read(context.Context, string, func(int32, int64, []byte)) error {
-	return bench.ErrConsumed
+	return harness.ErrConsumed
 }
 
 func (f *followed) Connect(context.Context, string, string, results.Cell) (peer.Client, error) {
@@ -321,8 +321,8 @@ func TestGroupsOfOthers(t *testing.T) {
 		p := plan(t, s.system, "fake")
 		p.Drivers["fake"] = peer.New(s, t.TempDir())
 		p.Reps, p.Cells[0].Consumers = 1, 1
-		p.Cells[0].Extra = map[string]string{bench.FactorGroups: "2", bench.FactorBacklog: "1MiB"}
-		st, err := bench.Run(t.Context(), p)
+		p.Cells[0].Extra = map[string]string{harness.FactorGroups: "2", harness.FactorBacklog: "1MiB"}
+		st, err := harness.Run(t.Context(), p)
 		require.NoError(t, err)
 		run, err := st.Load()
 		require.NoError(t, err)
@@ -339,7 +339,7 @@ func TestGroupsOfOthers(t *testing.T) {
 
 	p := plan(t, &system{}, "fake")
 	p.Cells[0].Consumers = 1
-	_, err := bench.Run(t.Context(), p)
+	_, err := harness.Run(t.Context(), p)
 	require.EqualError(t, err, "--consumers=1: rmqbench has none for fake: leave the flag out")
 }
 
@@ -347,7 +347,7 @@ func TestGroupsOfOthers(t *testing.T) {
 // error only where nothing is left to measure.
 func TestAbsentIsARow(t *testing.T) {
 	s := &system{missing: "no fake.jar"}
-	st, err := bench.Run(t.Context(), plan(t, s, "fake", "null"))
+	st, err := harness.Run(t.Context(), plan(t, s, "fake", "null"))
 	require.NoError(t, err)
 	run, err := st.Load()
 	require.NoError(t, err)
@@ -355,23 +355,23 @@ func TestAbsentIsARow(t *testing.T) {
 	require.Equal(t, "fake is not installed (no fake.jar): clone the source of this release, run `make peers` there, "+
 		"and set RMQBENCH_PEERS to its bin/peers", run.Manifest.Absent[0].Why)
 
-	_, err = bench.Run(t.Context(), plan(t, s, "fake"))
-	var usage *bench.UsageError
+	_, err = harness.Run(t.Context(), plan(t, s, "fake"))
+	var usage *harness.UsageError
 	require.ErrorAs(t, err, &usage)
 
 	p := plan(t, &system{}, "fake")
 	p.Cells[0].Repl = "async"
-	_, err = bench.Run(t.Context(), p)
+	_, err = harness.Run(t.Context(), p)
 	require.EqualError(t, err, "fake has no --repl=async: use none or group")
 }
 
 // Proves that a server that ends while it starts is an error with its last lines.
 func TestServerThatDoesNotStart(t *testing.T) {
-	_, err := bench.Run(t.Context(), plan(t, nil, "broken"))
+	_, err := harness.Run(t.Context(), plan(t, nil, "broken"))
 	require.Error(t, err) // unknown driver
 	p := plan(t, &system{}, "fake")
 	p.Drivers["fake"] = peer.New(ends{&system{}}, t.TempDir())
-	_, err = bench.Run(t.Context(), p)
+	_, err = harness.Run(t.Context(), p)
 	require.ErrorContains(t, err, "fake does not start")
 	require.ErrorContains(t, err, "port 1 is taken")
 }
@@ -407,7 +407,7 @@ func TestServerThatIsLate(t *testing.T) {
 	gone := p.Cells[0]
 	gone.Driver = "gone"
 	p.Cells = append(p.Cells, gone)
-	st, err := bench.Run(t.Context(), p)
+	st, err := harness.Run(t.Context(), p)
 	require.NoError(t, err)
 	run, err := st.Load()
 	require.NoError(t, err)

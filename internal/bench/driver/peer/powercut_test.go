@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/bench/driver/peer"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 const firstQueue = "Bench0000000000000000_00000/0"

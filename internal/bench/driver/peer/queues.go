@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"sync"
 
-	"rmq/bench"
 	"rmq/internal/base/run"
-	"rmq/results"
+	"rmq/internal/bench/harness"
+	"rmq/internal/measure/results"
 )
 
 // QueueName returns the name of one queue of a topic, for systems that have only queues.
@@ -24,7 +24,7 @@ func GroupQueue(group, queue string) string {
 
 // GroupQueues returns the names of the copies of a queue for all groups of a cell.
 func GroupQueues(c results.Cell, queue string) (names []string) {
-	for group := range bench.Groups(c) {
+	for group := range harness.Groups(c) {
 		names = append(names, GroupQueue(groupName(group), queue))
 	}
 	return names

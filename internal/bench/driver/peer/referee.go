@@ -9,9 +9,9 @@ import (
 	"strconv"
 	"time"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Refereed is a system whose makers have a benchmark tool. Its clients are [Counting].
@@ -38,27 +38,27 @@ type Counting interface {
 func Senders(c results.Cell) (queues, each, window int) {
 	total := c.Producers * c.Window
 	queues = min(c.Queues, total)
-	each = max(1, bench.Connections(c)/queues)
+	each = max(1, harness.Connections(c)/queues)
 	return queues, each, total / (queues * each)
 }
 
-// referee implements [bench.DriverAbilities].Referee.
-func (d *Driver) referee(c results.Cell) *bench.Referee {
+// referee implements [harness.DriverAbilities].Referee.
+func (d *Driver) referee(c results.Cell) *harness.Referee {
 	system, ok := d.System.(Refereed)
-	if !ok || c.Topics != 1 || bench.Lite(c) || c.Extra["target"] != "" {
+	if !ok || c.Topics != 1 || harness.Lite(c) || c.Extra["target"] != "" {
 		return nil
 	}
 	tool := system.Tool(c)
 	if tool == nil {
 		return nil
 	}
-	return &bench.Referee{Tool: tool.Name, Measure: func(ctx context.Context, c bench.Config, dur time.Duration, maxBytes int64) (float64, error) {
+	return &harness.Referee{Tool: tool.Name, Measure: func(ctx context.Context, c harness.Config, dur time.Duration, maxBytes int64) (float64, error) {
 		return d.runTool(ctx, tool, c, dur, maxBytes)
 	}}
 }
 
 // runTool measures a tool by what arrives at the server. Its own summary would include its start and its warm-up.
-func (d *Driver) runTool(ctx context.Context, tool *Tool, c bench.Config, dur time.Duration, maxBytes int64) (perS float64, err error) {
+func (d *Driver) runTool(ctx context.Context, tool *Tool, c harness.Config, dur time.Duration, maxBytes int64) (perS float64, err error) {
 	opened, err := d.Open(ctx, c)
 	if err != nil {
 		return 0, err

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"rmq/bench"
 	"rmq/internal/base/host"
+	"rmq/internal/bench/harness"
 )
 
 // keptDisk is the space that a plan reserves for the files of a frozen server, all nodes together.
@@ -35,7 +35,7 @@ func allowance(jit bool, diskBytes, freeBytes int64) int64 {
 
 // rest freezes a server until its next load. It stops the server instead if that is too large to stay while others are
 // measured, or was to be killed. The next load then starts a new one.
-func (d *Driver) rest(s *Server, c bench.Config) error {
+func (d *Driver) rest(s *Server, c harness.Config) error {
 	if s == nil {
 		return nil
 	}
@@ -47,7 +47,7 @@ func (d *Driver) rest(s *Server, c bench.Config) error {
 		return nil
 	}
 
-	free := bench.MemoryAvailable()
+	free := harness.MemoryAvailable()
 	if free != nil && *free < freeAside || !d.shrink(s) {
 		return d.end(s)
 	}

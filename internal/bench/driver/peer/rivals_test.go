@@ -13,7 +13,7 @@ import (
 	"rmq/internal/bench/driver/peer"
 	"rmq/internal/bench/driver/pulsar"
 	"rmq/internal/bench/driver/rocketmq"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // fakeJava prints what the drivers wait for. As Pulsar it ends, because that driver would wait for a port.

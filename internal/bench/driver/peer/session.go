@@ -10,12 +10,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/bench"
 	"rmq/internal/base/run"
 	"rmq/internal/base/vfs"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/ledger"
+	"rmq/internal/measure/results"
 	"rmq/message"
-	"rmq/results"
 )
 
 const (
@@ -23,11 +23,11 @@ const (
 	closeTimeout = 30 * time.Second
 )
 
-// session loads one server. It implements [bench.Session].
+// session loads one server. It implements [harness.Session].
 type session struct {
 	driver *Driver
 	server *Server // nil for an external cluster
-	cell   bench.Config
+	cell   harness.Config
 	client Client
 	addr   string
 	lanes  int // connections of a worker
@@ -41,8 +41,8 @@ type session struct {
 }
 
 // Abilities has no CaughtUp: an acknowledgement from a group already means that a majority has the message.
-func (s *session) Abilities() bench.SessionAbilities {
-	return bench.SessionAbilities{
+func (s *session) Abilities() harness.SessionAbilities {
+	return harness.SessionAbilities{
 		Lanes:   s.lanes,
 		BySlot:  true,
 		Target:  new(s.describe()),
@@ -53,7 +53,7 @@ func (s *session) Abilities() bench.SessionAbilities {
 	}
 }
 
-// sender sends the messages of one worker over its connections. It implements [bench.Sender].
+// sender sends the messages of one worker over its connections. It implements [harness.Sender].
 type sender struct {
 	s     *session
 	lanes []Producer
@@ -62,7 +62,7 @@ type sender struct {
 	lite  bool       // the cell has lite topics
 }
 
-func (s *session) Sender(ops []*bench.Op) (bench.Sender, error) {
+func (s *session) Sender(ops []*harness.Op) (harness.Sender, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), joinTimeout)
 	defer cancel()
 
@@ -95,8 +95,8 @@ func (s *session) unbatched() (Producer, error) {
 	return s.client.Producer(ctx)
 }
 
-// neighbour implements [bench.SessionAbilities].Neighbour.
-func (s *session) neighbour(ops []*bench.Op) (bench.Sender, error) {
+// neighbour implements [harness.SessionAbilities].Neighbour.
+func (s *session) neighbour(ops []*harness.Op) (harness.Sender, error) {
 	p, err := s.unbatched()
 	if err != nil {
 		return nil, err
@@ -108,11 +108,11 @@ func (s *session) neighbour(ops []*bench.Op) (bench.Sender, error) {
 }
 
 // newSender adds a sender that has no connections yet.
-func (s *session) newSender(ops []*bench.Op) *sender {
+func (s *session) newSender(ops []*harness.Op) *sender {
 	n := &sender{
 		s:     s,
 		slots: make([]*Message, 0, len(ops)),
-		lite:  bench.Lite(s.cell.Cell),
+		lite:  harness.Lite(s.cell.Cell),
 	}
 	s.senders = append(s.senders, n)
 	for _, op := range ops {
@@ -131,7 +131,7 @@ func (s *session) newSender(ops []*bench.Op) *sender {
 	return n
 }
 
-func (n *sender) Encode(op *bench.Op, m *message.Message) (int, error) {
+func (n *sender) Encode(op *harness.Op, m *message.Message) (int, error) {
 	sl := n.slots[op.Slot]
 	sl.Topic = m.Topic
 	sl.Queue = m.QueueID
@@ -142,7 +142,7 @@ func (n *sender) Encode(op *bench.Op, m *message.Message) (int, error) {
 	return len(sl.Body), nil
 }
 
-func (n *sender) Send(ops []*bench.Op) {
+func (n *sender) Send(ops []*harness.Op) {
 	n.s.sent.Add(int64(len(ops)))
 	for _, op := range ops {
 		lane := n.next
@@ -155,9 +155,9 @@ func (n *sender) Send(ops []*bench.Op) {
 	}
 }
 
-func (s *session) Counters() bench.Counters {
-	c := bench.Counters{LogBytes: s.bytes.Load()}
-	var own bench.Counters // of the clients
+func (s *session) Counters() harness.Counters {
+	c := harness.Counters{LogBytes: s.bytes.Load()}
+	var own harness.Counters // of the clients
 	if s.server != nil {
 		for _, p := range s.server.processes {
 			if p.Name == ClientProcess {
@@ -196,7 +196,7 @@ func (s *session) describe() results.Target {
 	return s.driver.described(s.cell.Cell)
 }
 
-// Sync implements [bench.Session]: it waits for the consumers, and then syncs the file system of the servers.
+// Sync implements [harness.Session]: it waits for the consumers, and then syncs the file system of the servers.
 func (s *session) Sync(ctx context.Context) error {
 	// Sends that are still in flight count too: their messages may reach a consumer before acknowledged ones do.
 	if err := s.consumers.caughtUp(ctx, s.sent.Load()); err != nil {
@@ -208,9 +208,9 @@ func (s *session) Sync(ctx context.Context) error {
 	return vfs.OS.SyncFS(s.server.Dir)
 }
 
-// Verify implements [bench.Session]: it reads all topics. The server stays up unless it is to be killed, since a new
+// Verify implements [harness.Session]: it reads all topics. The server stays up unless it is to be killed, since a new
 // one would start cold.
-func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
+func (s *session) Verify(ctx context.Context, a *harness.Auditor) error {
 	if err := s.consumers.stop(); err != nil {
 		return err
 	}
@@ -226,7 +226,7 @@ func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
 }
 
 // readTopics hands the messages that pass a filter to the auditor.
-func readTopics(ctx context.Context, client Client, topics []string, a *bench.Auditor, passes func(body []byte) bool) error {
+func readTopics(ctx context.Context, client Client, topics []string, a *harness.Auditor, passes func(body []byte) bool) error {
 	for _, topic := range topics {
 		queues := map[int32]*ledger.QueueReader{}
 		take := func(queue int32, offset int64, body []byte) {
@@ -259,7 +259,7 @@ func (s *session) closeProducers() error {
 	return errors.Join(errs...)
 }
 
-// Close implements [bench.Session]. The server stays and is frozen.
+// Close implements [harness.Session]. The server stays and is frozen.
 func (s *session) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()

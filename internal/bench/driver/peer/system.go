@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/wan"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // System is one kind of server with its client.
@@ -29,10 +29,10 @@ type System interface {
 }
 
 // Loader is a system that comes with a session of its own, which takes the place of a [Client]. The
-// [bench.SessionAbilities] of that session apply.
+// [harness.SessionAbilities] of that session apply.
 type Loader interface {
 	// Load opens the session. frozen holds the process ids if the processes have been frozen since the last load.
-	Load(ctx context.Context, addr string, frozen []int, c bench.Config) (bench.Session, error)
+	Load(ctx context.Context, addr string, frozen []int, c harness.Config) (harness.Session, error)
 }
 
 // Subdivided is a system with a counterpart of lite topics: its producers use [Message.Lite].
@@ -66,7 +66,7 @@ func Network(c results.Cell) wan.Shape {
 // between two replicas only where one node leads all queues.
 func Delay(c results.Cell) wan.Shape { return wan.Shape{RoundTrip: Network(c).RoundTrip} }
 
-// Tunable is a system whose documentation names settings for throughput or latency; see [bench.DriverAbilities].Settings.
+// Tunable is a system whose documentation names settings for throughput or latency; see [harness.DriverAbilities].Settings.
 type Tunable interface {
 	Settings(c results.Cell) []map[string]string
 }
@@ -83,7 +83,7 @@ type Client interface {
 	// Producer returns a connection of its own to send over.
 	Producer(ctx context.Context) (Producer, error)
 	// Read passes all messages of a topic to take, each queue in the order of its offsets. It returns
-	// [bench.ErrConsumed] where consumers have taken the messages out.
+	// [harness.ErrConsumed] where consumers have taken the messages out.
 	Read(ctx context.Context, topic string, take func(queue int32, offset int64, body []byte)) error
 	Close() error
 }

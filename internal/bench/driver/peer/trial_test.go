@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"time"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/ledger"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Power is a drive whose power can be cut.
-type Power interface{ bench.Power }
+type Power interface{ harness.Power }
 
 // Remains describes the state of a system after all its nodes lost their power at once.
 type Remains struct {
@@ -43,8 +43,8 @@ var outageBefore = 3 * time.Second
 // PowerCut measures one part of a cell with [results.FaultPowerCut], at 10 MiB/s and with Settle as its warm-up.
 func (d *Driver) PowerCut(ctx context.Context, c results.Cell, power Power, load, patience time.Duration) (Remains, error) {
 	c.Producers = 8
-	t := bench.Task{
-		Workload: bench.Workload{Cell: c, Warmup: d.Settle, Duration: load, Timeout: patience, OpenWindow: 64},
+	t := harness.Task{
+		Workload: harness.Workload{Cell: c, Warmup: d.Settle, Duration: load, Timeout: patience, OpenWindow: 64},
 		RatePerS: cutBytesPerS / float64(max(c.SizeBytes, 1<<10)),
 	}
 	f, outage, err := d.trial(ctx, results.FaultPowerCut, t, power.Path(), power)
@@ -61,7 +61,7 @@ func (d *Driver) PowerCut(ctx context.Context, c results.Cell, power Power, load
 // Failover measures one part of a cell with [results.FaultKill] in dir, at a message every 10 ms.
 func (d *Driver) Failover(ctx context.Context, c results.Cell, dir string, patience time.Duration) (Outage, error) {
 	c.Producers = 1
-	t := bench.Task{Workload: bench.Workload{Cell: c, Duration: outageBefore, Timeout: patience}, RatePerS: outageRate}
+	t := harness.Task{Workload: harness.Workload{Cell: c, Duration: outageBefore, Timeout: patience}, RatePerS: outageRate}
 	f, outage, err := d.trial(ctx, results.FaultKill, t, dir, nil)
 	if f.Why != "" {
 		err = fmt.Errorf("%s, after its leader was killed: %s", d.Name(), f.Why)
@@ -70,7 +70,7 @@ func (d *Driver) Failover(ctx context.Context, c results.Cell, dir string, patie
 }
 
 // trial completes a task with a fault, and runs it. The outage is 0 if the system did not come back.
-func (d *Driver) trial(ctx context.Context, kind string, t bench.Task, dir string, power Power) (f results.Fault, outage time.Duration, _ error) {
+func (d *Driver) trial(ctx context.Context, kind string, t harness.Task, dir string, power Power) (f results.Fault, outage time.Duration, _ error) {
 	c := t.Workload.Cell.With(map[string]string{results.FactorFault: kind})
 	c.Topics = 1
 	c.Queues = max(c.Queues, 1)
@@ -82,7 +82,7 @@ func (d *Driver) trial(ctx context.Context, kind string, t bench.Task, dir strin
 	}
 	t.Workload.Cell = c
 	t.Part = results.PartOpen
-	out, err := t.Run(ctx, d, dir, bench.Hooks{Power: power})
+	out, err := t.Run(ctx, d, dir, harness.Hooks{Power: power})
 	if err = errors.Join(err, d.Close()); err != nil {
 		return f, 0, err
 	}

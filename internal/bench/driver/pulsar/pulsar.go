@@ -11,10 +11,10 @@ import (
 	"strconv"
 	"strings"
 
-	"rmq/bench"
 	"rmq/internal/bench/driver/exec"
 	"rmq/internal/bench/driver/peer"
-	"rmq/results"
+	"rmq/internal/bench/harness"
+	"rmq/internal/measure/results"
 )
 
 const (
@@ -40,7 +40,7 @@ func (system) Missing(home string) string {
 
 func (system) Setting(c results.Cell) (peer.Setting, error) {
 	if c.Mode().Replicated() {
-		return peer.Setting{}, &bench.UnsupportedError{
+		return peer.Setting{}, &harness.UnsupportedError{
 			Why: "pulsar starts with one bookie here, so it has no group: " +
 				"use --repl=none, or --target for a cluster that runs",
 		}
@@ -54,7 +54,7 @@ func (system) Setting(c results.Cell) (peer.Setting, error) {
 
 // Settings implements [peer.Tunable]: batching, with the delays of its Java client and of its Go client.
 func (system) Settings(c results.Cell) []map[string]string {
-	if !bench.Pipelined(c) {
+	if !harness.Pipelined(c) {
 		return nil
 	}
 	return []map[string]string{{peer.FactorLinger: "1ms"}, {peer.FactorLinger: "10ms"}}
@@ -139,7 +139,7 @@ func (system) Start(ctx context.Context, s *peer.Server) error {
 	}
 	// Of two lines for one key the later one counts. Pulsar deletes only ledgers that all subscriptions have consumed.
 	if s.Retain > 0 {
-		segment := bench.RetainedSegment(s.Retain)
+		segment := harness.RetainedSegment(s.Retain)
 		lines = append(lines,
 			"defaultRetentionTimeInMinutes=-1", "defaultRetentionSizeInMB="+s.Variant, "retentionCheckIntervalInSeconds=2",
 			"managedLedgerMinLedgerRolloverTimeMinutes=0", "gcWaitTime=5000", "logSizeLimit="+strconv.FormatInt(segment, 10),

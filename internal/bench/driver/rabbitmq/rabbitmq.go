@@ -16,10 +16,10 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"rmq/bench"
 	"rmq/internal/bench/driver/peer"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 const program = "bin/rabbitmq-server"
@@ -266,7 +266,7 @@ func (r *client) MakeTopics(ctx context.Context, topics []string) error {
 			return context.Cause(ctx)
 		}
 		args := amqp.Table{"x-queue-type": "quorum"}
-		if bench.Steady(r.cell) {
+		if harness.Steady(r.cell) {
 			args["x-max-length-bytes"] = peer.RetainEach(r.cell)
 		}
 		_, err := ch.QueueDeclare(queue, true, false, false, false, args)
@@ -401,7 +401,7 @@ func (r *client) Read(
 	take func(queue int32, offset int64, body []byte),
 ) error {
 	if r.cell.Consumers > 0 {
-		return bench.ErrConsumed
+		return harness.ErrConsumed
 	}
 	read := func(name string, take func(offset int64, body []byte)) error {
 		return r.readQueue(ctx, name, take)

@@ -12,7 +12,7 @@ import (
 
 	"rmq/internal/bench/driver/peer"
 	"rmq/internal/lab/cluster"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Tool implements [peer.Refereed]. PerfTest speaks AMQP, so it is no referee for the stream protocol.

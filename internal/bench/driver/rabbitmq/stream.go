@@ -13,10 +13,10 @@ import (
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/logs"
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
-	"rmq/bench"
 	"rmq/internal/base/run"
 	"rmq/internal/bench/driver/peer"
-	"rmq/results"
+	"rmq/internal/bench/harness"
+	"rmq/internal/measure/results"
 )
 
 // factorQueueType is "stream" for streams. Without it queues are quorum queues.
@@ -83,9 +83,9 @@ func (s *streams) each(ctx context.Context, topics []string, f func(name string)
 
 func (s *streams) MakeTopics(ctx context.Context, topics []string) error {
 	options := stream.NewStreamOptions()
-	if bench.Steady(s.cell) {
+	if harness.Steady(s.cell) {
 		each := peer.RetainEach(s.cell)
-		options.SetMaxLengthBytes(stream.ByteCapacity{}.B(each)).SetMaxSegmentSizeBytes(stream.ByteCapacity{}.B(bench.RetainedSegment(each)))
+		options.SetMaxLengthBytes(stream.ByteCapacity{}.B(each)).SetMaxSegmentSizeBytes(stream.ByteCapacity{}.B(harness.RetainedSegment(each)))
 	}
 	return s.each(ctx, topics, func(name string) error { return s.env.DeclareStream(name, options) })
 }

@@ -8,8 +8,8 @@ import (
 
 	product "rmq/client"
 	"rmq/internal/bench/driver/peer"
+	"rmq/internal/measure/results"
 	"rmq/remoting/protocol"
-	"rmq/results"
 )
 
 // client wraps our client library, which looks up the new leader at the nodes and the name server once a broker is

@@ -11,10 +11,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/bench"
 	"rmq/internal/base/run"
 	"rmq/internal/bench/driver/peer"
-	"rmq/results"
+	"rmq/internal/bench/harness"
+	"rmq/internal/measure/results"
 )
 
 // The systems that Apache's unmodified Java client for gRPC loads.
@@ -98,7 +98,7 @@ func (j javaGRPC) Setting(c results.Cell) (peer.Setting, error) {
 	default:
 		return j.java.Setting(c)
 	}
-	return peer.Setting{}, &bench.UnsupportedError{Why: why}
+	return peer.Setting{}, &harness.UnsupportedError{Why: why}
 }
 
 func (j javaGRPC) Describe(home string, c results.Cell) results.Target {

@@ -11,11 +11,11 @@ import (
 	"strconv"
 	"strings"
 
-	"rmq/bench"
 	"rmq/internal/bench/driver/exec"
 	"rmq/internal/bench/driver/peer"
+	"rmq/internal/bench/harness"
 	"rmq/internal/measure/factor"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 //go:embed *.java
@@ -76,12 +76,12 @@ func (j *java) Setting(c results.Cell) (peer.Setting, error) {
 		flag = "--write"
 	}
 	for name, level := range c.Extra {
-		if level != "" && name != bench.FactorGroups && name != bench.FactorPayload && name != results.FactorObjective {
+		if level != "" && name != harness.FactorGroups && name != harness.FactorPayload && name != results.FactorObjective {
 			flag = max(flag, name+"="+level) // the same one in each run
 		}
 	}
 	if flag != "" {
-		return peer.Setting{}, &bench.UnsupportedError{
+		return peer.Setting{}, &harness.UnsupportedError{
 			Why: fmt.Sprintf("%s has synchronous producers on one broker of its own, and no %s: use --driver=%s", j.Name(), flag, j.broker.Name()),
 		}
 	}

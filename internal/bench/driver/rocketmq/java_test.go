@@ -9,7 +9,7 @@ import (
 
 	"rmq/internal/bench/driver/peer"
 	"rmq/internal/bench/driver/rocketmq"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Proves that both sides of the Java clients reject a factor that would have no effect.

@@ -9,7 +9,7 @@ import (
 	"rmq/internal/bench/driver/peer"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/measure/factor"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Ours is a broker of ours or a raft group of them, for the Java clients, [peer.Driver.Failover] and [peer.Driver.PowerCut].

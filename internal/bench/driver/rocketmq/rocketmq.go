@@ -14,13 +14,13 @@ import (
 	"strings"
 	"time"
 
-	"rmq/bench"
 	"rmq/internal/bench/driver/peer"
 	"rmq/internal/bench/driver/wire"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/measure/factor"
+	"rmq/internal/measure/results"
 	"rmq/replication/modes"
-	"rmq/results"
 )
 
 // library is the jar whose presence and version identify the installation.
@@ -58,15 +58,15 @@ func (System) Missing(home string) string {
 func (s System) Setting(c results.Cell) (peer.Setting, error) {
 	switch {
 	case s.DLedger && !c.Mode().Elects:
-		return peer.Setting{}, &bench.UnsupportedError{
+		return peer.Setting{}, &harness.UnsupportedError{
 			Why: "rocketmq-dledger is a group of three: use --repl=group, or --driver=rocketmq",
 		}
 	case c.Mode().TakesOver:
-		return peer.Setting{}, &bench.UnsupportedError{
+		return peer.Setting{}, &harness.UnsupportedError{
 			Why: "rocketmq has no --repl=" + c.Repl + ": use sync, or group for its controller mode",
 		}
 	case s.DLedger && c.Flush == "sync":
-		return peer.Setting{}, &bench.UnsupportedError{
+		return peer.Setting{}, &harness.UnsupportedError{
 			Why: "rocketmq-dledger acknowledges from the page cache of a majority, whatever flushDiskType says: " +
 				"use --flush=async",
 		}
@@ -97,7 +97,7 @@ func (System) Expire(s *peer.Server) {
 	for _, dir := range logs {
 		segments, _ := os.ReadDir(dir) // the next call tries again
 		const prepared = 2
-		kept := int(s.Retain/bench.RetainedSegment(s.Retain)) + prepared
+		kept := int(s.Retain/harness.RetainedSegment(s.Retain)) + prepared
 		for _, old := range segments[:max(0, len(segments)-kept)] {
 			_ = os.Chtimes(filepath.Join(dir, old.Name()), long, long) // it may be gone
 		}
@@ -119,9 +119,9 @@ func retention(retain int64) []string {
 		return lines
 	}
 	return append(lines,
-		"mappedFileSizeCommitLog="+strconv.FormatInt(bench.RetainedSegment(retain), 10),
+		"mappedFileSizeCommitLog="+strconv.FormatInt(harness.RetainedSegment(retain), 10),
 		// A flush covers one segment. With small ones it would fall behind the deletion, and then stop for good.
-		"flushIntervalCommitLog="+strconv.FormatInt(max(500*bench.RetainedSegment(retain)>>30, 1), 10),
+		"flushIntervalCommitLog="+strconv.FormatInt(max(500*harness.RetainedSegment(retain)>>30, 1), 10),
 	)
 }
 
@@ -402,7 +402,7 @@ func processAt(addr string) string {
 }
 
 // Load implements [peer.Loader].
-func (s System) Load(ctx context.Context, addr string, frozen []int, c bench.Config) (bench.Session, error) {
+func (s System) Load(ctx context.Context, addr string, frozen []int, c harness.Config) (harness.Session, error) {
 	c.Cell.Extra = maps.Clone(c.Cell.Extra)
 	if c.Cell.Extra == nil {
 		c.Cell.Extra = map[string]string{}

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"rmq/bench"
 	product "rmq/client"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/repeat"
 	"rmq/internal/measure/factor"
@@ -15,7 +15,7 @@ import (
 )
 
 // clients sends the messages of one worker as applications do: through package client, with a client of its own for
-// each connection. It implements [bench.Sender].
+// each connection. It implements [harness.Sender].
 type clients struct {
 	s         *session
 	producers []*product.Producer
@@ -52,7 +52,7 @@ func (s *session) batches() bool {
 }
 
 // newClients connects as many clients as the worker has connections.
-func (s *session) newClients(ctx context.Context, ops []*bench.Op, how shape) (*clients, error) {
+func (s *session) newClients(ctx context.Context, ops []*harness.Op, how shape) (*clients, error) {
 	n := &clients{
 		s:        s,
 		messages: make([]clientMessage, len(ops)),
@@ -138,8 +138,8 @@ func (s *session) routed(ctx context.Context, c *product.Client) error {
 	return nil
 }
 
-// Encode implements [bench.Sender]. The client chooses the queue, except in a replay.
-func (n *clients) Encode(op *bench.Op, m *message.Message) (int, error) {
+// Encode implements [harness.Sender]. The client chooses the queue, except in a replay.
+func (n *clients) Encode(op *harness.Op, m *message.Message) (int, error) {
 	c := n.content(op, n.encoded)
 	n.encoded++
 	c.Topic = m.Topic
@@ -159,15 +159,15 @@ func (n *clients) Encode(op *bench.Op, m *message.Message) (int, error) {
 }
 
 // content returns the message of op, which has this place in its vector.
-func (n *clients) content(op *bench.Op, place int) *product.Message {
+func (n *clients) content(op *harness.Op, place int) *product.Message {
 	if n.batches {
 		return &n.contents[place]
 	}
 	return &n.contents[op.Slot]
 }
 
-// Send implements [bench.Sender].
-func (n *clients) Send(ops []*bench.Op) {
+// Send implements [harness.Sender].
+func (n *clients) Send(ops []*harness.Op) {
 	if n.s.lead.lost(n.route) {
 		// The clients find the next leader by themselves. The session looks for it because it reads counters there.
 		if _, route, err := n.s.leader(n.s.ctx); err == nil {
@@ -191,7 +191,7 @@ func (n *clients) Send(ops []*bench.Op) {
 }
 
 // answered records the outcome of a message.
-func (n *clients) answered(op *bench.Op, size int64, err error) {
+func (n *clients) answered(op *harness.Op, size int64, err error) {
 	if err != nil && n.s.follows() {
 		n.s.lead.lose(n.s.lead.route.Load())
 	}

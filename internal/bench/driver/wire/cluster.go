@@ -8,15 +8,15 @@ import (
 	"strconv"
 	"time"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/running"
 	"rmq/internal/lab/wan"
 	"rmq/internal/measure/factor"
+	"rmq/internal/measure/results"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
-	"rmq/results"
 )
 
 // loaded is the cluster under load: child processes, or an external cluster, which rmqbench has not started.
@@ -44,7 +44,7 @@ func SpecOf(c results.Cell, segmentBytes int64) cluster.Spec {
 		Conf: []string{"writeForwardingEnable=" + strconv.FormatBool(c.Masters() > 1 && c.Mode().FailsOver())},
 	}
 	if retain := c.Bytes(results.FactorRetain); retain > 0 {
-		spec.SegmentBytes = bench.RetainedSegment(retain)
+		spec.SegmentBytes = harness.RetainedSegment(retain)
 		spec.Conf = append(spec.Conf, retaining(retain)...)
 	}
 	spec.Conf = append(spec.Conf, factor.Conf(c.Extra)...)
@@ -62,7 +62,7 @@ func retaining(bytes int64) []string {
 }
 
 // startOwn starts brokers of ours in an empty directory.
-func startOwn(ctx context.Context, d Driver, client *remoting.Client, c bench.Config) (*loaded, error) {
+func startOwn(ctx context.Context, d Driver, client *remoting.Client, c harness.Config) (*loaded, error) {
 	spec := SpecOf(c.Cell, c.SegmentBytes)
 	spec.Pages = d.Profile != ""
 	bucket, err := d.startBucket(ctx, c, &spec)
@@ -101,7 +101,7 @@ func startOwn(ctx context.Context, d Driver, client *remoting.Client, c bench.Co
 }
 
 // startNull starts the server that stores nothing.
-func startNull(ctx context.Context, d Driver, c bench.Config) (_ *loaded, err error) {
+func startNull(ctx context.Context, d Driver, c harness.Config) (_ *loaded, err error) {
 	cl := &loaded{topology: "null server"}
 	defer func() {
 		if err != nil {
@@ -156,13 +156,13 @@ func brokerConfig(ctx context.Context, client *remoting.Client, addr string) map
 }
 
 // count adds the usage of the null server or of an external cluster to c. For brokers of ours see [Count].
-func (cl *loaded) count(c *bench.Counters) {
+func (cl *loaded) count(c *harness.Counters) {
 	for _, pid := range cl.pids {
 		c.AddProcess(pid)
 	}
 	if s := cl.bucket.server; s != nil {
 		// The bucket represents other machines, so it is neither the broker's cost nor a disturbance.
-		var used bench.Counters
+		var used harness.Counters
 		used.AddProcess(s.PID())
 		c.ClientNanos = used.CPUNanos
 	}
@@ -200,7 +200,7 @@ func value(n *int64) int64 {
 
 // Count adds the usage of the processes of c on this machine to the counters, and the figures that its brokers report.
 // Flushes, writes, stalls and lag are taken from the leader alone.
-func Count(c *cluster.Cluster, client *remoting.Client, to *bench.Counters, leader string) {
+func Count(c *cluster.Cluster, client *remoting.Client, to *harness.Counters, leader string) {
 	to.AddProcess(c.NameServerPID())
 	ctx, cancel := context.WithTimeout(context.Background(), countTimeout)
 	defer cancel()
@@ -209,7 +209,7 @@ func Count(c *cluster.Cluster, client *remoting.Client, to *bench.Counters, lead
 		if !n.Running() {
 			continue
 		}
-		var own bench.Counters
+		var own harness.Counters
 		own.AddProcess(n.PID())
 		to.AddProcess(n.PID())
 
@@ -251,10 +251,10 @@ func Count(c *cluster.Cluster, client *remoting.Client, to *bench.Counters, lead
 			continue
 		}
 		if to.Replicas == nil {
-			to.Replicas = &bench.Replicas{}
+			to.Replicas = &harness.Replicas{}
 		}
 		r := to.Replicas
-		node := bench.ReplicaNode{ID: n.ID, LogBytes: status.Written, Flushes: number("logFlushTimes")}
+		node := harness.ReplicaNode{ID: n.ID, LogBytes: status.Written, Flushes: number("logFlushTimes")}
 		if own.DiskBytes != nil && prepared != nil {
 			node.Written = *own.DiskBytes
 			node.Prepared = *prepared
@@ -266,7 +266,7 @@ func Count(c *cluster.Cluster, client *remoting.Client, to *bench.Counters, lead
 		}
 		addLeader(r, n.ID, table)
 		hops.Each(func(name string, h replication.Hop) {
-			r.Hops = append(r.Hops, bench.ReplicaHop{
+			r.Hops = append(r.Hops, harness.ReplicaHop{
 				Name:  name,
 				Count: h.Count,
 				Nanos: h.Nanos,

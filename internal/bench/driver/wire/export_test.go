@@ -4,13 +4,13 @@ import (
 	"context"
 	"sync/atomic"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/remoting/protocol"
 )
 
 // HandOver makes another member lead the group of a session.
-func HandOver(ctx context.Context, s bench.Session) error {
+func HandOver(ctx context.Context, s harness.Session) error {
 	c := s.(*session).cluster.own
 	leader, err := c.Leader(ctx)
 	if err != nil {
@@ -20,7 +20,7 @@ func HandOver(ctx context.Context, s bench.Session) error {
 }
 
 // KillLeader ends the process of the member that leads the group of a session, as a crash does.
-func KillLeader(ctx context.Context, s bench.Session) error {
+func KillLeader(ctx context.Context, s harness.Session) error {
 	leader, err := s.(*session).cluster.own.Leader(ctx)
 	if err == nil {
 		leader.Kill()
@@ -29,7 +29,7 @@ func KillLeader(ctx context.Context, s bench.Session) error {
 }
 
 // Followers returns the process ids of the brokers of a session that take no sends.
-func Followers(of bench.Session) (pids []int) {
+func Followers(of harness.Session) (pids []int) {
 	s := of.(*session)
 	for _, n := range s.ownNodes() {
 		if n.Addr != s.broker(0) {
@@ -40,10 +40,10 @@ func Followers(of bench.Session) (pids []int) {
 }
 
 // MakeTopics makes the topics of a session, which are there already.
-func MakeTopics(ctx context.Context, s bench.Session) error { return s.(*session).makeTopics(ctx) }
+func MakeTopics(ctx context.Context, s harness.Session) error { return s.(*session).makeTopics(ctx) }
 
 // Process is what a process has used so far.
-func Process(pid int) (c bench.Counters) {
+func Process(pid int) (c harness.Counters) {
 	c.AddProcess(pid)
 	return c
 }
@@ -61,7 +61,7 @@ func GroupsCaughtUp(ctx context.Context, n int64, got ...int64) error {
 }
 
 // Lag returns the messages of a session's first topic that a consumer group has not acknowledged.
-func Lag(ctx context.Context, of bench.Session, group string) (lag int64, err error) {
+func Lag(ctx context.Context, of harness.Session, group string) (lag int64, err error) {
 	s := of.(*session)
 	req := protocol.NewRequest(protocol.RequestGetConsumeStats)
 	protocol.EncodeExt(req, protocol.GetConsumeStatsHeader{ConsumerGroup: group, Topic: s.cell.Topics[0]})

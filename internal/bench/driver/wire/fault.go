@@ -5,12 +5,12 @@ import (
 	"crypto/rand"
 	"slices"
 
-	"rmq/bench"
 	product "rmq/client"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/fault"
+	"rmq/internal/measure/results"
 	"rmq/remoting/protocol"
-	"rmq/results"
 )
 
 // probeTopic is not read back.
@@ -23,22 +23,22 @@ type victim struct {
 	machine *cluster.Machine // nil unless the fault is its loss
 }
 
-// fault implements [bench.SessionAbilities].Fault. Whatever makes the load, package client sends the probes, so that the
+// fault implements [harness.SessionAbilities].Fault. Whatever makes the load, package client sends the probes, so that the
 // outage matches an application's.
-func (s *session) fault(ctx context.Context) (bench.Victim, error) {
+func (s *session) fault(ctx context.Context) (harness.Victim, error) {
 	if s.promotes() {
 		// Without it the pair would seem not to come back.
 		if _, err := s.driver.Program("mqadmin"); err != nil {
-			return bench.Victim{}, err
+			return harness.Victim{}, err
 		}
 	}
 	c, err := s.newClient()
 	if err != nil {
-		return bench.Victim{}, err
+		return harness.Victim{}, err
 	}
 	s.clients = append(s.clients, c)
-	if err := c.Admin().CreateTopic(ctx, s.broker(0), protocol.NewTopicConfig(probeTopic, bench.DefaultQueues), ""); err != nil {
-		return bench.Victim{}, err
+	if err := c.Admin().CreateTopic(ctx, s.broker(0), protocol.NewTopicConfig(probeTopic, harness.DefaultQueues), ""); err != nil {
+		return harness.Victim{}, err
 	}
 	producer, err := c.NewProducer(product.ProducerOptions{Group: string(producerGroup)})
 	probe := func(ctx context.Context, done func(error)) {
@@ -48,7 +48,7 @@ func (s *session) fault(ctx context.Context) (bench.Victim, error) {
 		}
 	}
 	v := &victim{session: s}
-	return bench.Victim{Aim: v.aim, Lose: v.lose, Recover: v.recover, Probe: probe, Read: v.read}, err
+	return harness.Victim{Aim: v.aim, Lose: v.lose, Recover: v.recover, Probe: probe, Read: v.read}, err
 }
 
 // promotes reports whether a slave is promoted after the fault.
@@ -56,7 +56,7 @@ func (s *session) promotes() bool {
 	return s.cell.Cell.NeedsOperator() && s.cell.Cell.Mode().HasSlaves()
 }
 
-func (v *victim) aim(ctx context.Context) (processes []bench.Process, err error) {
+func (v *victim) aim(ctx context.Context) (processes []harness.Process, err error) {
 	own := v.cluster.own
 	v.lead.end()
 	v.struck = slices.Concat(own.Nodes, own.NameServers)
@@ -100,7 +100,7 @@ func (v *victim) recover(ctx context.Context) error {
 	return err
 }
 
-func (v *victim) read(ctx context.Context, a *bench.Auditor) error {
+func (v *victim) read(ctx context.Context, a *harness.Auditor) error {
 	v.tail.Load().stop()
 	if v.machine != nil && len(v.cluster.own.Nodes) == 1 {
 		return nil // no queue is left

@@ -9,13 +9,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/bench"
 	"rmq/internal/base/host"
 	"rmq/internal/bench/driver/wire"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/measure/results"
 	"rmq/internal/wire/remoting"
-	"rmq/results"
 )
 
 // strike ends a short load on a cluster with a fault.
@@ -27,7 +27,7 @@ func strike(t *testing.T, fault, repl string) *results.Fault {
 	w.Cell = p.Cells[0].With(map[string]string{results.FactorFault: fault})
 	w.Cell.Repl = repl
 	w.Duration = 100 * time.Millisecond
-	out, err := bench.Task{Workload: w, Part: results.PartClosed}.Run(t.Context(), d, t.TempDir(), bench.Hooks{})
+	out, err := harness.Task{Workload: w, Part: results.PartClosed}.Run(t.Context(), d, t.TempDir(), harness.Hooks{})
 	require.NoError(t, err)
 	require.Positive(t, out.Result.Fault.Acked)
 	return out.Result.Fault

@@ -3,7 +3,7 @@ package wire
 import (
 	"context"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/running"
 	"rmq/internal/measure/factor"
 	"rmq/message"
@@ -18,7 +18,7 @@ func (s *session) startGuard(ctx context.Context) {
 }
 
 // guarded returns a sender that fails when the cluster has no room left.
-func (s *session) guarded(n bench.Sender, err error) (bench.Sender, error) {
+func (s *session) guarded(n harness.Sender, err error) (harness.Sender, error) {
 	if s.guard == nil || err != nil {
 		return n, err
 	}
@@ -26,12 +26,12 @@ func (s *session) guarded(n bench.Sender, err error) (bench.Sender, error) {
 }
 
 type guardedSender struct {
-	bench.Sender
+	harness.Sender
 	s *session
 }
 
-// Encode implements [bench.Sender]. Its error ends the load.
-func (n guardedSender) Encode(op *bench.Op, m *message.Message) (int, error) {
+// Encode implements [harness.Sender]. Its error ends the load.
+func (n guardedSender) Encode(op *harness.Op, m *message.Message) (int, error) {
 	if err := n.s.guard.Take(n.s.ctx, recordBytes(m)); err != nil {
 		return 0, err
 	}

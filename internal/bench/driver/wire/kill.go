@@ -5,14 +5,14 @@ import (
 	"fmt"
 	"slices"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/remoting/protocol"
 )
 
 // verifyKilled kills all processes, starts them again, and pulls every queue. It does not scan the log: a broker that
 // stops in order writes a file for each queue first, which takes minutes for a million.
-func (s *session) verifyKilled(ctx context.Context, a *bench.Auditor) error {
+func (s *session) verifyKilled(ctx context.Context, a *harness.Auditor) error {
 	s.kill()
 	if err := s.cell.Restart(ctx, s.startAgain); err != nil {
 		return err

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/internal/measure/results"
 	"rmq/internal/wire/remoting"
-	"rmq/results"
 )
 
 // lead tracks the node that takes the messages of a group or a pair. As in a client, the node is looked up again once

@@ -5,14 +5,14 @@ import (
 	"fmt"
 	"time"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/repeat"
 )
 
 // attributes returns the attributes with which the topics of the cell are made.
 func (s *session) attributes() string {
-	if bench.Lite(s.cell.Cell) {
+	if harness.Lite(s.cell.Cell) {
 		return "+message.type=LITE"
 	}
 	if s.driver.GRPC != nil {
@@ -24,7 +24,7 @@ func (s *session) attributes() string {
 // Indexed waits for the index of a broker of ours. It counts the lite topics: a broker that ignores their names would
 // otherwise be measured at the speed of one topic.
 func (s *session) Indexed(ctx context.Context) error {
-	if !bench.Lite(s.cell.Cell) || s.cluster.own == nil {
+	if !harness.Lite(s.cell.Cell) || s.cluster.own == nil {
 		return nil
 	}
 	leader, err := s.cluster.own.Leader(ctx)

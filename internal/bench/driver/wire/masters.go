@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strconv"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 )
 
@@ -64,7 +64,7 @@ func (d Driver) startSet(ctx context.Context, dir string, spec cluster.Spec) (*c
 }
 
 // startMore starts the masters after the first.
-func (cl *loaded) startMore(ctx context.Context, d Driver, c bench.Config, spec cluster.Spec) error {
+func (cl *loaded) startMore(ctx context.Context, d Driver, c harness.Config, spec cluster.Spec) error {
 	spec.Beside = cl.own
 	for i := 1; i < c.Cell.Masters(); i++ {
 		spec.Name = cl.masterName(i)
@@ -98,7 +98,7 @@ func (cl *loaded) findLeaders(ctx context.Context) (leaders []*cluster.Node, _ e
 
 // countMore adds the further masters to the counters of the first. The result describes one set that has the sum of
 // the logs: node i represents node i of every set.
-func (s *session) countMore(sum *bench.Counters) {
+func (s *session) countMore(sum *harness.Counters) {
 	for i, set := range s.cluster.more {
 		before := *sum
 		sum.Flushes, sum.Writes = nil, nil
@@ -122,8 +122,8 @@ func plus(a, b *int64) *int64 {
 }
 
 // plusReplicas adds b to a. It returns nil if a node has not responded.
-func plusReplicas(a, b *bench.Replicas) *bench.Replicas {
-	sameID := func(x, y bench.ReplicaNode) bool { return x.ID == y.ID }
+func plusReplicas(a, b *harness.Replicas) *harness.Replicas {
+	sameID := func(x, y harness.ReplicaNode) bool { return x.ID == y.ID }
 	if a == nil || b == nil || !slices.EqualFunc(a.Nodes, b.Nodes, sameID) || len(a.Hops) != len(b.Hops) {
 		return nil
 	}

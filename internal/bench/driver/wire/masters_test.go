@@ -12,7 +12,7 @@ import (
 	"rmq/internal/bench/driver/grpc"
 	"rmq/internal/bench/driver/wire"
 	"rmq/internal/lab/labtest"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // Proves that one producer and one consumer use both masters with every driver.

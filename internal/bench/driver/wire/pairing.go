@@ -4,14 +4,14 @@ import (
 	"context"
 	"fmt"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/server/witness"
 	"rmq/replication"
 )
 
 // addLeader adds the lag of a leader to r, and its partner under automatic failover, from its runtime information.
-func addLeader(r *bench.Replicas, master string, table map[string]string) {
+func addLeader(r *harness.Replicas, master string, table map[string]string) {
 	if s := witness.StateOf(table); s.Phase != "" {
 		r.Unpaired = r.Unpaired || s.Partner == ""
 		r.Pairing += fmt.Sprint(master, "/", s.Changes)
@@ -24,10 +24,10 @@ func addLeader(r *bench.Replicas, master string, table map[string]string) {
 }
 
 // externalPairing returns the state of replication at the masters of a running cluster; nil unless all respond.
-func (s *session) externalPairing() *bench.Replicas {
+func (s *session) externalPairing() *harness.Replicas {
 	ctx, cancel := context.WithTimeout(context.Background(), countTimeout)
 	defer cancel()
-	r := &bench.Replicas{}
+	r := &harness.Replicas{}
 	for _, addr := range s.cluster.brokers {
 		table, err := cluster.RuntimeInfo(ctx, s.client, addr)
 		if err != nil {

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
@@ -19,12 +19,12 @@ type Pop struct {
 	Broker, Group, Topic string
 	Most                 int32 // messages of a batch
 	Poll, Invisible      time.Duration
-	Ack                  string // level of [bench.FactorAck]
+	Ack                  string // level of [harness.FactorAck]
 }
 
 // pops reports whether the consumers pop instead of pulling.
 func (s *session) pops() bool {
-	return s.driver.GRPC != nil || s.cell.Cell.Extra[bench.FactorAck] != ""
+	return s.driver.GRPC != nil || s.cell.Cell.Extra[harness.FactorAck] != ""
 }
 
 // startPops starts the consumers of one group. Each keeps a pop open at every master.
@@ -48,7 +48,7 @@ func (t *tail) popFrom(ctx context.Context, master, group, consumers int) error 
 		Most:      tailCount,
 		Poll:      tailSuspend,
 		Invisible: time.Hour, // no message comes twice
-		Ack:       s.cell.Cell.Extra[bench.FactorAck],
+		Ack:       s.cell.Cell.Extra[harness.FactorAck],
 	}
 	req := protocol.NewRequest(protocol.RequestUpdateAndCreateSubscriptionGroup)
 	req.Body = protocol.EncodeBody(protocol.NewSubscriptionGroupConfig(p.Group))
@@ -146,7 +146,7 @@ func (p Pop) overRemoting(ctx context.Context, conn *remoting.Conn, take func([]
 		}
 		runs[len(runs)-1]++
 	}
-	if p.Ack == bench.AckNone {
+	if p.Ack == harness.AckNone {
 		return n, nil
 	}
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"net"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/message"
 )
 
@@ -68,7 +68,7 @@ func (s *session) dialPort(i int, p Pop) (Port, error) {
 }
 
 // portSender sends the messages of one worker over ports. A call blocks, so each slot has a goroutine.
-// It implements [bench.Sender].
+// It implements [harness.Sender].
 type portSender struct {
 	slots []portSlot
 	turn  rotation
@@ -81,7 +81,7 @@ type portSlot struct {
 	due   chan int // takes the index into session.ports
 }
 
-func (s *session) newPortSender(ops []*bench.Op, how shape) (*portSender, error) {
+func (s *session) newPortSender(ops []*harness.Op, how shape) (*portSender, error) {
 	var ports []Port
 	for i := range how.lanes * len(s.ports) {
 		port, err := s.dialPort(i, Pop{})
@@ -113,8 +113,8 @@ func (s *session) newPortSender(ops []*bench.Op, how shape) (*portSender, error)
 	return n, nil
 }
 
-// Encode implements [bench.Sender]. The broker chooses the queue.
-func (n *portSender) Encode(op *bench.Op, m *message.Message) (int, error) {
+// Encode implements [harness.Sender]. The broker chooses the queue.
+func (n *portSender) Encode(op *harness.Op, m *message.Message) (int, error) {
 	sl := &n.slots[op.Slot]
 	sl.topic = m.Topic
 	sl.body = append(sl.body[:0], m.Body...)
@@ -122,7 +122,7 @@ func (n *portSender) Encode(op *bench.Op, m *message.Message) (int, error) {
 	return int(sl.size), nil
 }
 
-func (n *portSender) Send(ops []*bench.Op) {
+func (n *portSender) Send(ops []*harness.Op) {
 	for _, op := range ops {
 		n.slots[op.Slot].due <- n.turn.next()
 	}

@@ -25,7 +25,7 @@ func (s *session) ownNodes() map[string]*cluster.Node {
 	return nodes
 }
 
-// profile implements [bench.SessionAbilities].Profile. A broker profiles for whole seconds.
+// profile implements [harness.SessionAbilities].Profile. A broker profiles for whole seconds.
 func (s *session) profile(ctx context.Context, d time.Duration) (map[string][]byte, error) {
 	if s.driver.Profile == "" {
 		return nil, nil

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"rmq/bench"
+	"rmq/internal/bench/harness"
 	"rmq/internal/disk/sendtime"
 	"rmq/internal/measure/sockets"
 	"rmq/internal/wire/acl"
@@ -16,7 +16,7 @@ import (
 
 // slot is the driver's side of one message in flight. The first slot of a batch represents the request.
 type slot struct {
-	op   *bench.Op
+	op   *harness.Op
 	size int64 // its approximate bytes in the log
 	next *slot // of its batch
 
@@ -25,7 +25,7 @@ type slot struct {
 	sent   time.Time
 }
 
-// sender sends the messages of one worker over its connections in turn. It implements [bench.Sender], and reads the responses
+// sender sends the messages of one worker over its connections in turn. It implements [harness.Sender], and reads the responses
 // when the worker polls.
 type sender struct {
 	s       *session
@@ -69,8 +69,8 @@ type shape struct {
 	autoBatch bool // of package client
 }
 
-// Sender implements [bench.Session].
-func (s *session) Sender(ops []*bench.Op) (bench.Sender, error) {
+// Sender implements [harness.Session].
+func (s *session) Sender(ops []*harness.Op) (harness.Sender, error) {
 	ctx, cancel := s.connecting()
 	defer cancel()
 	sender, err := s.connect(ctx, ops, shape{lanes: s.lanes, batch: s.batch, autoBatch: s.batches()})
@@ -86,8 +86,8 @@ func (s *session) Sender(ops []*bench.Op) (bench.Sender, error) {
 	return sender, nil
 }
 
-// neighbour implements [bench.SessionAbilities].Neighbour.
-func (s *session) neighbour(ops []*bench.Op) (bench.Sender, error) {
+// neighbour implements [harness.SessionAbilities].Neighbour.
+func (s *session) neighbour(ops []*harness.Op) (harness.Sender, error) {
 	ctx, cancel := s.connecting()
 	defer cancel()
 	return s.connect(ctx, ops, shape{lanes: 1, batch: 1})
@@ -100,7 +100,7 @@ func (s *session) connecting() (context.Context, context.CancelFunc) {
 }
 
 // connect returns a sender of the driver's kind.
-func (s *session) connect(ctx context.Context, ops []*bench.Op, how shape) (bench.Sender, error) {
+func (s *session) connect(ctx context.Context, ops []*harness.Op, how shape) (harness.Sender, error) {
 	for i, op := range ops {
 		if op.Slot != i {
 			return nil, fmt.Errorf("BUG: message %d has slot %d", i, op.Slot)
@@ -116,7 +116,7 @@ func (s *session) connect(ctx context.Context, ops []*bench.Op, how shape) (benc
 }
 
 // newSender connects a sender that encodes requests itself.
-func (s *session) newSender(ctx context.Context, ops []*bench.Op, how shape) (*sender, error) {
+func (s *session) newSender(ctx context.Context, ops []*harness.Op, how shape) (*sender, error) {
 	set, err := sockets.NewSet()
 	if err != nil {
 		return nil, err
@@ -137,7 +137,7 @@ func (s *session) newSender(ctx context.Context, ops []*bench.Op, how shape) (*s
 	for i, op := range ops {
 		n.slots[i] = slot{op: op, opaque: int32(i)}
 	}
-	bench.PollWith(ops, n.poll)
+	harness.PollWith(ops, n.poll)
 	n.links, err = n.dial(ctx, how.lanes*n.turn.masters, s.broker)
 	return n, err
 }
@@ -148,7 +148,7 @@ func (n *sender) close() {
 	n.sockets.Close()
 }
 
-func (n *sender) Encode(op *bench.Op, m *message.Message) (_ int, err error) {
+func (n *sender) Encode(op *harness.Op, m *message.Message) (_ int, err error) {
 	sl := &n.slots[op.Slot]
 	sl.size = recordBytes(m)
 	sl.next = nil
@@ -218,7 +218,7 @@ func recordBytes(m *message.Message) int64 {
 	return int64(message.MinRecordBytes + len(m.Body) + len(m.Topic) + len(m.Properties) + added)
 }
 
-func (n *sender) Send([]*bench.Op) {
+func (n *sender) Send([]*harness.Op) {
 	if n.first != nil {
 		n.endRequest(n.items)
 	}
@@ -230,7 +230,7 @@ func (n *sender) Send([]*bench.Op) {
 	n.follow()
 }
 
-// poll completes the messages that have a response; see [bench.PollWith].
+// poll completes the messages that have a response; see [harness.PollWith].
 func (n *sender) poll(until time.Time) {
 	n.sockets.Poll(until)
 	if until.Sub(n.expired) > time.Second {
@@ -271,7 +271,7 @@ func (n *sender) finish(sl *slot, timing *sendtime.Timing, err error) {
 }
 
 // complete counts one message of size bytes and hands it back to its worker.
-func (s *session) complete(op *bench.Op, size int64, err error) {
+func (s *session) complete(op *harness.Op, size int64, err error) {
 	if err == nil {
 		s.count(size)
 	} else {

@@ -35,7 +35,7 @@ func (s *session) watchNodes() (nodes []*watchedNode) {
 	return nodes
 }
 
-// events implements [bench.SessionAbilities].Events. A node that does not respond in time is asked again with the next call.
+// events implements [harness.SessionAbilities].Events. A node that does not respond in time is asked again with the next call.
 func (s *session) events(ctx context.Context) map[string]sendtime.Report {
 	if !s.mayTime() {
 		return nil

@@ -9,19 +9,19 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/bench"
 	"rmq/internal/base/host"
 	"rmq/internal/bench/driver/wire"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // planted is the length of a planted delay. The delays of a busy machine are far shorter.
 const planted = time.Second
 
 // briefly returns a plan whose messages are all due within a fifth of the planted delay.
-func briefly(t *testing.T, d bench.Driver, flush, repl, rate string) bench.Plan {
+func briefly(t *testing.T, d harness.Driver, flush, repl, rate string) harness.Plan {
 	t.Helper()
 	p := plan(t, d, results.Cell{Flush: flush, Topics: 1, Producers: 2, Window: 16, Rate: rate})
 	p.Cells[0].Repl = repl
@@ -47,28 +47,28 @@ func requireCause(t *testing.T, r *results.Result, cause string) {
 // slowSlave is a driver whose slave stalls for the planted time, from the first send on.
 type slowSlave struct{ wire.Driver }
 
-func (d slowSlave) Open(ctx context.Context, c bench.Config) (bench.Session, error) {
+func (d slowSlave) Open(ctx context.Context, c harness.Config) (harness.Session, error) {
 	s, err := d.Driver.Open(ctx, c)
 	return &stalling{Session: s}, err
 }
 
 // stalling is the session of slowSlave, and its only sender.
 type stalling struct {
-	bench.Session
+	harness.Session
 	sender
 	resume *time.Timer
 }
 
-type sender = bench.Sender
+type sender = harness.Sender
 
-func (s *stalling) Abilities() bench.SessionAbilities { return bench.AbilitiesOf(s.Session) }
+func (s *stalling) Abilities() harness.SessionAbilities { return harness.AbilitiesOf(s.Session) }
 
-func (s *stalling) Sender(ops []*bench.Op) (_ bench.Sender, err error) {
+func (s *stalling) Sender(ops []*harness.Op) (_ harness.Sender, err error) {
 	s.sender, err = s.Session.Sender(ops)
 	return s, err
 }
 
-func (s *stalling) Send(ops []*bench.Op) {
+func (s *stalling) Send(ops []*harness.Op) {
 	if s.resume == nil {
 		slaves := wire.Followers(s.Session)
 		_ = cluster.SignalAll(slaves, host.SIGSTOP) // a failure shows in the causes

@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/bench"
 	product "rmq/client"
 	"rmq/internal/base/run"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/repeat"
 	"rmq/internal/wire/remoting"
@@ -66,7 +66,7 @@ func (s *session) Consume(ctx context.Context) error {
 	t := &tail{
 		s:        s,
 		wake:     make(chan struct{}, 1),
-		consumed: make([]atomic.Int64, bench.Groups(s.cell.Cell)),
+		consumed: make([]atomic.Int64, harness.Groups(s.cell.Cell)),
 	}
 	s.tail.Store(t)
 	if s.follows() || s.pops() || s.driver.Clients {
@@ -318,7 +318,7 @@ func (t *tail) caughtUp(ctx context.Context, n int64) error {
 	if t == nil {
 		return nil
 	}
-	if bench.Steady(t.s.cell.Cell) && !t.s.pops() {
+	if harness.Steady(t.s.cell.Cell) && !t.s.pops() {
 		if err := t.passed(ctx, n); err != nil {
 			return err
 		}

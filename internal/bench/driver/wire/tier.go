@@ -12,12 +12,12 @@ import (
 	"strconv"
 	"time"
 
-	"rmq/bench"
 	"rmq/internal/base/run"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/repeat"
 	"rmq/internal/lab/seaweed"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // coldSegment is the size of segments where a backlog must leave the disk, which keeps the last two.
@@ -30,7 +30,7 @@ type bucket struct {
 }
 
 // startBucket starts the bucket of a cell, and adds its keys to spec.
-func (d Driver) startBucket(ctx context.Context, c bench.Config, spec *cluster.Spec) (b bucket, err error) {
+func (d Driver) startBucket(ctx context.Context, c harness.Config, spec *cluster.Spec) (b bucket, err error) {
 	kind, delay, _ := results.ParseTier(c.Cell.Extra[results.FactorTier]) // the plan has checked it
 	dir := filepath.Join(c.Dir, "bucket")
 	switch kind {
@@ -63,7 +63,7 @@ func (d Driver) startBucket(ctx context.Context, c bench.Config, spec *cluster.S
 
 // readsCold reports whether the consumers of a cell read their backlog from the bucket.
 func readsCold(c results.Cell) bool {
-	return c.Extra[results.FactorTier] != "" && c.Extra[bench.FactorBacklog] != ""
+	return c.Extra[results.FactorTier] != "" && c.Extra[harness.FactorBacklog] != ""
 }
 
 // startDelay starts a proxy that holds each request back, and returns its URL.

@@ -17,10 +17,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/bench"
 	"rmq/client"
 	"rmq/internal/base/run"
 	"rmq/internal/bench/driver/wire"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/remoting/protocol"
 )
@@ -47,7 +47,7 @@ func BenchmarkManyTopics(b *testing.B) {
 		m.step("console-topics", func() { m.page("/topics") })
 		m.step("register", m.restartNameServer)
 		require.NoError(b, m.client.Close(m.ctx))
-		if n > bench.MaxTopics {
+		if n > harness.MaxTopics {
 			m.Nodes[0].Kill() // a stop in order writes a file for each queue: gigabytes, which take long to remove
 		} else {
 			m.step("stop", func() { require.NoError(b, m.Nodes[0].Stop(manyTopicsPatience)) })
@@ -107,7 +107,7 @@ func (m *manyTopics) step(name string, f func()) {
 }
 
 func (m *manyTopics) memory(name string, pid int) {
-	var c bench.Counters
+	var c harness.Counters
 	c.AddProcess(pid)
 	mb := float64(*c.RSSAnonBytes) / 1e6
 	fmt.Fprintf(os.Stderr, "%d topics: %s %.0f MB\n", len(m.names), name, mb)

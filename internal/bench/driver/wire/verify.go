@@ -7,9 +7,9 @@ import (
 	"path/filepath"
 	"time"
 
-	"rmq/bench"
 	"rmq/engine"
 	"rmq/engine/storetool"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/repeat"
 	"rmq/internal/replica/raftlog"
@@ -18,12 +18,12 @@ import (
 	"rmq/remoting/protocol"
 )
 
-// Verify implements [bench.Session]. It restarts brokers of ours and pulls every queue from the leader, from its first
+// Verify implements [harness.Session]. It restarts brokers of ours and pulls every queue from the leader, from its first
 // offset to its last. Then it stops them, scans the leader's log and compares the other logs with it. An external
 // cluster is only pulled.
-func (s *session) Verify(ctx context.Context, a *bench.Auditor) error {
+func (s *session) Verify(ctx context.Context, a *harness.Auditor) error {
 	if !s.stored {
-		return bench.ErrNothingStored
+		return harness.ErrNothingStored
 	}
 	s.tail.Load().stop()
 	if err := s.closeClients(); err != nil {
@@ -78,7 +78,7 @@ func (s *session) killLarge(set *cluster.Cluster) {
 }
 
 // verifyLogs stops a master and its replicas, and reads their logs.
-func (s *session) verifyLogs(ctx context.Context, a *bench.Auditor, own *cluster.Cluster, leader *cluster.Node) error {
+func (s *session) verifyLogs(ctx context.Context, a *harness.Auditor, own *cluster.Cluster, leader *cluster.Node) error {
 	// The logs are compared up to the confirmed position, which only a running leader can report.
 	status, _, _ := own.Status(ctx, leader)
 	s.killLarge(own)
@@ -128,7 +128,7 @@ func (s *session) allQueued(ctx context.Context) error {
 }
 
 // pullAll pulls every queue of every broker, some at a time.
-func (s *session) pullAll(ctx context.Context, a *bench.Auditor) error {
+func (s *session) pullAll(ctx context.Context, a *harness.Auditor) error {
 	pull := func(ctx context.Context, conn *remoting.Conn, q cluster.Queue) error {
 		var reader QueueReader = a.Queue(q.Topic, q.ID)
 		if readsCold(s.cell.Cell) {
@@ -241,7 +241,7 @@ func StoreOptions(n *cluster.Node, segmentBytes int64) engine.Options {
 }
 
 // scan reads the log of a broker that has stopped. It opens no engine, whose recovery and retention would write to the store.
-func (s *session) scan(ctx context.Context, a *bench.Auditor, n *cluster.Node) error {
+func (s *session) scan(ctx context.Context, a *harness.Auditor, n *cluster.Node) error {
 	o := StoreOptions(n, 0)
 	store := storetool.Options{Dir: o.Dir, Framing: o.Framing}
 	var at int64

@@ -13,21 +13,21 @@ import (
 	"time"
 
 	"rmq/auth"
-	"rmq/bench"
 	product "rmq/client"
 	"rmq/internal/base/host"
 	"rmq/internal/base/run"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/builds"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/repeat"
 	"rmq/internal/lab/running"
 	"rmq/internal/measure/factor"
+	"rmq/internal/measure/results"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
-	"rmq/results"
 )
 
-// Driver implements [bench.Driver].
+// Driver implements [harness.Driver].
 type Driver struct {
 	// Clients loads brokers through package client, as applications do. Without it the driver encodes requests itself,
 	// which takes less of the machine and measures the servers alone.
@@ -85,11 +85,11 @@ func (d Driver) Name() string {
 }
 
 // Abilities declares Shared, Settings and Turn.
-func (d Driver) Abilities() bench.DriverAbilities {
-	return bench.DriverAbilities{Shared: d.Shared, Settings: d.Settings, Turn: d.turn}
+func (d Driver) Abilities() harness.DriverAbilities {
+	return harness.DriverAbilities{Shared: d.Shared, Settings: d.Settings, Turn: d.turn}
 }
 
-// turn implements [bench.DriverAbilities].Turn.
+// turn implements [harness.DriverAbilities].Turn.
 func (d Driver) turn(c results.Cell) time.Duration {
 	switch {
 	case d.Profile != "" || len(d.Pause) > 0:
@@ -102,7 +102,7 @@ func (d Driver) turn(c results.Cell) time.Duration {
 
 // Settings returns the other level of AutoBatch, where the clients have several messages in flight.
 func (d Driver) Settings(c results.Cell) []map[string]string {
-	if !d.Clients || !bench.Pipelined(c) {
+	if !d.Clients || !harness.Pipelined(c) {
 		return nil
 	}
 	return []map[string]string{{results.FactorAutoBatch: strconv.FormatBool(!c.AutoBatch())}}
@@ -129,7 +129,7 @@ const (
 )
 
 // Open starts or finds the cluster and makes the topics.
-func (d Driver) Open(ctx context.Context, c bench.Config) (_ bench.Session, err error) {
+func (d Driver) Open(ctx context.Context, c harness.Config) (_ harness.Session, err error) {
 	if build := c.Cell.Extra[results.FactorBroker]; build != "" {
 		d.Broker = builds.Broker(build)
 	}
@@ -196,10 +196,10 @@ func (d Driver) Open(ctx context.Context, c bench.Config) (_ bench.Session, err 
 	return s, s.findPorts(ctx)
 }
 
-// session loads one cluster. It implements [bench.Session].
+// session loads one cluster. It implements [harness.Session].
 type session struct {
 	driver    Driver
-	cell      bench.Config
+	cell      harness.Config
 	target    string // FactorTarget; "" if the driver starts the cluster
 	client    *remoting.Client
 	topics    cluster.Topics
@@ -224,8 +224,8 @@ type session struct {
 	watched    []*watchedNode // nil until events are first fetched
 }
 
-func (s *session) Abilities() bench.SessionAbilities {
-	can := bench.SessionAbilities{
+func (s *session) Abilities() harness.SessionAbilities {
+	can := harness.SessionAbilities{
 		Lanes:  s.lanes,
 		Run:    s.batch,
 		BySlot: true,
@@ -249,8 +249,8 @@ func (s *session) Abilities() bench.SessionAbilities {
 	return can
 }
 
-// next implements [bench.SessionAbilities].Next.
-func (s *session) next(c bench.Config) error {
+// next implements [harness.SessionAbilities].Next.
+func (s *session) next(c harness.Config) error {
 	s.cell.Workers = c.Workers
 	s.cell.BySlot = c.BySlot
 	s.lanes = max(1, c.Cell.Producers/max(1, c.Workers))
@@ -308,8 +308,8 @@ func (s *session) removeTopics() error {
 	return nil
 }
 
-func (s *session) Counters() bench.Counters {
-	c := bench.Counters{LogBytes: s.bytes.Load()}
+func (s *session) Counters() harness.Counters {
+	c := harness.Counters{LogBytes: s.bytes.Load()}
 	s.cluster.count(&c)
 	if s.cluster.own != nil {
 		leader := s.lead.addr.Load().(string)
@@ -334,7 +334,7 @@ func (s *session) Config() map[string]string {
 	return m
 }
 
-// Sync implements [bench.Session]: it waits until every running broker reports that it has next to nothing left to flush.
+// Sync implements [harness.Session]: it waits until every running broker reports that it has next to nothing left to flush.
 func (s *session) Sync(ctx context.Context) error {
 	if !s.stored {
 		return nil
@@ -344,8 +344,8 @@ func (s *session) Sync(ctx context.Context) error {
 	if err := s.Indexed(ctx); err != nil {
 		return err
 	}
-	if bench.Lite(s.cell.Cell) && s.cell.Event != nil {
-		s.cell.Event(bench.EventLiteIndex, "caught up", time.Since(began))
+	if harness.Lite(s.cell.Cell) && s.cell.Event != nil {
+		s.cell.Event(harness.EventLiteIndex, "caught up", time.Since(began))
 	}
 
 	if readsCold(s.cell.Cell) && s.tail.Load() == nil {

@@ -14,14 +14,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/bench"
 	"rmq/internal/base/run"
 	"rmq/internal/bench/driver/grpc"
 	"rmq/internal/bench/driver/wire"
+	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/ledger"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 // alone is a broker without replicas.
@@ -32,27 +32,27 @@ var programs string
 
 func TestMain(m *testing.M) { labtest.Main(m, &programs) }
 
-func plan(t *testing.T, d bench.Driver, cells ...results.Cell) bench.Plan {
+func plan(t *testing.T, d harness.Driver, cells ...results.Cell) harness.Plan {
 	t.Helper()
 	for i := range cells {
 		c := &cells[i]
 		c.Driver, c.Repl, c.Write, c.Arrival, c.Keys, c.Entropy = d.Name(), "none", "pwrite", "uniform", "uniform", 1
 		c.Queues, c.SizeBytes = 3, 512
 	}
-	return bench.Plan{
+	return harness.Plan{
 		Cells: cells, Reps: 1, OutDir: filepath.Join(t.TempDir(), "run"),
-		Base: bench.Workload{
+		Base: harness.Workload{
 			Duration: time.Second, Warmup: 50 * time.Millisecond, Grace: 20 * time.Second, Seed: 3, Workers: 1,
 			MaxBytes: 16 << 20, SegmentBytes: 4 << 20,
 		},
-		Drivers: map[string]bench.Driver{d.Name(): d},
+		Drivers: map[string]harness.Driver{d.Name(): d},
 	}
 }
 
 // measured runs a plan and returns the results of all parts.
-func measured(t *testing.T, p bench.Plan) []*results.Result {
+func measured(t *testing.T, p harness.Plan) []*results.Result {
 	t.Helper()
-	st, err := bench.Run(t.Context(), p)
+	st, err := harness.Run(t.Context(), p)
 	require.NoError(t, err)
 	run, err := st.Load()
 	require.NoError(t, err)
@@ -75,7 +75,7 @@ func TestBrokerKeepsWhatItAcknowledges(t *testing.T) {
 	t.Parallel()
 	p := plan(t, wire.Driver{BinDir: programs},
 		results.Cell{Flush: "async", Topics: 4, Producers: 3, Window: 16, Consumers: 2, Extra: map[string]string{
-			bench.FactorGroups: "3", bench.FactorBacklog: "1MiB", bench.FactorConnections: "2",
+			harness.FactorGroups: "3", harness.FactorBacklog: "1MiB", harness.FactorConnections: "2",
 		}},
 		results.Cell{Flush: "sync", Topics: 1, Producers: 2, Window: 8, Extra: map[string]string{wire.FactorBatch: "5"}},
 		results.Cell{Flush: "sync", Topics: 2, Producers: 1, Window: 1, Rate: "500", Extra: map[string]string{wire.FactorHeader: "binary"}})
@@ -130,7 +130,7 @@ func TestBacklogInBucket(t *testing.T) {
 	const backlog = 96 << 20
 	p := plan(t, wire.Driver{BinDir: programs, BrokerConf: []string{"tieredStoreGroupCommitSize=8M"}},
 		results.Cell{Flush: "async", Topics: 1, Producers: 1, Window: 16, Rate: "100", Consumers: 1, Extra: map[string]string{
-			results.FactorTier: results.TierDir, bench.FactorBacklog: results.FormatSize(backlog),
+			results.FactorTier: results.TierDir, harness.FactorBacklog: results.FormatSize(backlog),
 		}})
 	p.Cells[0].SizeBytes = 64 << 10
 	p.Base.MaxBytes = 2 * backlog
@@ -147,7 +147,7 @@ func TestKilledBroker(t *testing.T) {
 	labtest.Long(t)
 	t.Parallel()
 	p := plan(t, wire.Driver{BinDir: programs}, results.Cell{Flush: "sync", Topics: 50, Producers: 2, Window: 16, Consumers: 1, Rate: "max", Extra: map[string]string{
-		bench.FactorBacklog: "256KiB", bench.FactorCache: "dropped",
+		harness.FactorBacklog: "256KiB", harness.FactorCache: "dropped",
 	}})
 	p.Base.Duration = 200 * time.Millisecond
 	p.Base.EveryTopic = true
@@ -156,7 +156,7 @@ func TestKilledBroker(t *testing.T) {
 	for _, r := range measured(t, p) {
 		require.True(t, r.Verify.OK(), "%+v", r.Verify)
 		require.Equal(t, r.Verify.Acked, r.Verify.ByQueue)
-		require.True(t, slices.ContainsFunc(r.Phases, func(p results.Phase) bool { return p.Name == bench.PhaseRestart }))
+		require.True(t, slices.ContainsFunc(r.Phases, func(p results.Phase) bool { return p.Name == harness.PhaseRestart }))
 	}
 }
 
@@ -166,7 +166,7 @@ func TestLiteTopics(t *testing.T) {
 	labtest.Long(t)
 	t.Parallel()
 	for _, clients := range []bool{false, true} {
-		cell := results.Cell{Flush: "sync", Topics: 500, Producers: 2, Window: 16, Rate: "max", Extra: map[string]string{bench.FactorTopicKind: bench.TopicsLite}}
+		cell := results.Cell{Flush: "sync", Topics: 500, Producers: 2, Window: 16, Rate: "max", Extra: map[string]string{harness.FactorTopicKind: harness.TopicsLite}}
 		if !clients {
 			cell.Extra[wire.FactorBatch] = "4"
 		}
@@ -177,7 +177,7 @@ func TestLiteTopics(t *testing.T) {
 		for _, r := range measured(t, p) {
 			require.True(t, r.Verify.OK(), "%+v", r.Verify)
 			require.Equal(t, r.Verify.Acked, r.Verify.ByQueue)
-			require.True(t, slices.ContainsFunc(r.Events, func(e results.Event) bool { return e.Kind == bench.EventLiteIndex }))
+			require.True(t, slices.ContainsFunc(r.Events, func(e results.Event) bool { return e.Kind == harness.EventLiteIndex }))
 		}
 	}
 }
@@ -189,7 +189,7 @@ func TestClientsOfApplications(t *testing.T) {
 	t.Parallel()
 	p := plan(t, wire.Driver{BinDir: programs, Clients: true},
 		results.Cell{Flush: "async", Topics: 3, Producers: 5, Window: 1, Consumers: 2},
-		results.Cell{Flush: "sync", Topics: 1, Producers: 2, Window: 64, Extra: map[string]string{bench.FactorConnections: "2"}},
+		results.Cell{Flush: "sync", Topics: 1, Producers: 2, Window: 64, Extra: map[string]string{harness.FactorConnections: "2"}},
 		results.Cell{Flush: "async", Topics: 1, Producers: 3, Window: 1, Rate: "700"},
 		results.Cell{Flush: "sync", Topics: 1, Producers: 2, Window: 16, Rate: "max"})
 	p.Cells[3].Repl = "raft"
@@ -233,13 +233,13 @@ func TestReplicas(t *testing.T) {
 type shaken struct {
 	wire.Driver
 	g     *run.Group
-	shake func(ctx context.Context, s bench.Session) error
+	shake func(ctx context.Context, s harness.Session) error
 
 	mu  *sync.Mutex
 	got map[int64]int // by number of the message: how often consumers have got it
 }
 
-func (d shaken) Open(ctx context.Context, c bench.Config) (bench.Session, error) {
+func (d shaken) Open(ctx context.Context, c harness.Config) (harness.Session, error) {
 	consumer := c.Consumer
 	c.Consumer = func() func([]byte) {
 		take := consumer()
@@ -279,13 +279,13 @@ func (d shaken) received() int {
 func TestLoadFollowsTheLeader(t *testing.T) {
 	labtest.Long(t)
 	t.Parallel()
-	for name, shake := range map[string]func(context.Context, bench.Session) error{"hand over": wire.HandOver, "kill": wire.KillLeader} {
+	for name, shake := range map[string]func(context.Context, harness.Session) error{"hand over": wire.HandOver, "kill": wire.KillLeader} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			d := shaken{wire.Driver{BinDir: programs}, run.New(t.Context(), "shaken"), shake, &sync.Mutex{}, map[int64]int{}}
 			p := plan(t, d, results.Cell{Flush: "async", Topics: 2, Producers: 4, Window: 16, Rate: "max", Consumers: 2})
 			p.Cells[0].Repl, p.Base.MaxBytes, p.Base.Duration = "raft", 0, 2*time.Second
-			st, err := bench.Run(t.Context(), p)
+			st, err := harness.Run(t.Context(), p)
 			require.NoError(t, err)
 			require.NoError(t, d.g.Wait())
 			rs, err := st.Load()
@@ -310,7 +310,7 @@ func TestLoadFollowsTheLeader(t *testing.T) {
 func TestTopicsDuringElection(t *testing.T) {
 	labtest.Long(t)
 	t.Parallel()
-	c := bench.Config{Dir: t.TempDir(), Cell: results.Cell{Flush: "async", Repl: "raft", Write: "pwrite", Queues: 1}, Topics: []string{"A", "B"}}
+	c := harness.Config{Dir: t.TempDir(), Cell: results.Cell{Flush: "async", Repl: "raft", Write: "pwrite", Queues: 1}, Topics: []string{"A", "B"}}
 	s, err := wire.Driver{BinDir: programs}.Open(t.Context(), c)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
@@ -353,7 +353,7 @@ func TestTargetAlone(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, cl.Stop()) }()
 	cell.Extra = map[string]string{wire.FactorTarget: cl.NameServer}
-	s, err := wire.Driver{}.Open(t.Context(), bench.Config{Dir: t.TempDir(), Cell: cell, Topics: []string{"T"}})
+	s, err := wire.Driver{}.Open(t.Context(), harness.Config{Dir: t.TempDir(), Cell: cell, Topics: []string{"T"}})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
 	awaitUnpaired := func(want bool) {
@@ -400,14 +400,14 @@ func TestPause(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, cl.Stop()) }()
 	d := wire.Driver{BinDir: programs, Pause: cl.PIDs()}
-	s, err := d.Open(t.Context(), bench.Config{Dir: t.TempDir(), Cell: results.Cell{Flush: "async", Repl: "none", Write: "pwrite", Queues: 1}, Topics: []string{"T"}})
+	s, err := d.Open(t.Context(), harness.Config{Dir: t.TempDir(), Cell: results.Cell{Flush: "async", Repl: "none", Write: "pwrite", Queues: 1}, Topics: []string{"T"}})
 	require.NoError(t, err)
 	require.Eventually(t, func() bool { return states(t, d.Pause) == "TT" }, time.Minute, time.Millisecond)
 	require.NoError(t, s.Close())
 	require.Eventually(t, func() bool { return !strings.Contains(states(t, d.Pause), "T") }, time.Minute, time.Millisecond)
 
 	d.Pause = []int{1 << 30}
-	_, err = d.Open(t.Context(), bench.Config{Dir: t.TempDir()})
+	_, err = d.Open(t.Context(), harness.Config{Dir: t.TempDir()})
 	require.ErrorContains(t, err, "--target-pids: process 1073741824: no such process")
 }
 
@@ -436,9 +436,9 @@ func TestNullServer(t *testing.T) {
 
 // Proves that what is missing is named with the way out.
 func TestNothingThere(t *testing.T) {
-	_, err := bench.Run(t.Context(), plan(t, wire.Driver{BinDir: t.TempDir()}, results.Cell{Flush: "async", Topics: 1, Producers: 1, Window: 1, Rate: "max"}))
+	_, err := harness.Run(t.Context(), plan(t, wire.Driver{BinDir: t.TempDir()}, results.Cell{Flush: "async", Topics: 1, Producers: 1, Window: 1, Rate: "max"}))
 	require.ErrorContains(t, err, "make build")
-	_, err = bench.Run(t.Context(), plan(t, wire.Driver{}, results.Cell{
+	_, err = harness.Run(t.Context(), plan(t, wire.Driver{}, results.Cell{
 		Flush: "async", Topics: 1, Producers: 1, Window: 1, Rate: "max", Extra: map[string]string{wire.FactorTarget: "127.0.0.1:1"},
 	}))
 	require.ErrorContains(t, err, "--target=127.0.0.1:1")
@@ -459,7 +459,7 @@ func TestPopsAndGRPC(t *testing.T) {
 	labtest.Long(t)
 	t.Parallel()
 	for _, c := range []struct{ driver, ack string }{
-		{"grpc", ""}, {"grpc", bench.AckBatch}, {"grpc", bench.AckNone}, {"wire", bench.AckBatch}, {"wire", bench.AckNone},
+		{"grpc", ""}, {"grpc", harness.AckBatch}, {"grpc", harness.AckNone}, {"wire", harness.AckBatch}, {"wire", harness.AckNone},
 	} {
 		t.Run(c.driver+"/"+c.ack, func(t *testing.T) {
 			t.Parallel()
@@ -467,9 +467,9 @@ func TestPopsAndGRPC(t *testing.T) {
 			if c.driver == "grpc" {
 				d.GRPC = grpc.Dial
 			}
-			extra := map[string]string{bench.FactorBacklog: "32KiB", bench.FactorConnections: "1"}
+			extra := map[string]string{harness.FactorBacklog: "32KiB", harness.FactorConnections: "1"}
 			if c.ack != "" {
-				extra[bench.FactorAck] = c.ack
+				extra[harness.FactorAck] = c.ack
 			}
 			p := plan(t, d, results.Cell{Flush: "sync", Topics: 1, Producers: 2, Window: 1, Consumers: 2, Rate: "200", Extra: extra})
 			p.Base.Duration = 200 * time.Millisecond
@@ -477,7 +477,7 @@ func TestPopsAndGRPC(t *testing.T) {
 			require.True(t, r.Verify.OK(), "%+v", r.Verify)
 			require.Equal(t, []results.GroupRead{{Read: r.Verify.Acked}}, r.Groups)
 			require.NotNil(t, r.Resources.TargetCPUS)
-			if c.ack == bench.AckNone {
+			if c.ack == harness.AckNone {
 				require.Equal(t, r.Verify.Acked, d.lag)
 			} else {
 				require.Zero(t, d.lag)
@@ -493,18 +493,18 @@ type lagWatcher struct {
 }
 
 type lagSession struct {
-	bench.Session
+	harness.Session
 	lag *int64
 }
 
-func (d *lagWatcher) Open(ctx context.Context, c bench.Config) (bench.Session, error) {
+func (d *lagWatcher) Open(ctx context.Context, c harness.Config) (harness.Session, error) {
 	s, err := d.Driver.Open(ctx, c)
 	return lagSession{s, &d.lag}, err
 }
 
-func (s lagSession) Abilities() bench.SessionAbilities { return bench.AbilitiesOf(s.Session) }
+func (s lagSession) Abilities() harness.SessionAbilities { return harness.AbilitiesOf(s.Session) }
 
-func (s lagSession) Verify(ctx context.Context, a *bench.Auditor) (err error) {
+func (s lagSession) Verify(ctx context.Context, a *harness.Auditor) (err error) {
 	if *s.lag, err = wire.Lag(ctx, s.Session, "rmqbench-pop-1"); err != nil {
 		return err
 	}

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 
 	"rmq/internal/lab/fault"
-	"rmq/results/report"
+	"rmq/internal/measure/report"
 )
 
 func main() {

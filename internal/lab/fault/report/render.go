@@ -10,7 +10,7 @@ import (
 
 	"rmq/internal/lab/fault"
 	"rmq/internal/measure/page"
-	"rmq/results"
+	"rmq/internal/measure/results"
 )
 
 //go:embed faults.tmpl

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/fault"
-	"rmq/results/report"
+	"rmq/internal/measure/report"
 )
 
 // Proves that the documentation says what the results say, and that every result stands in a cell of the matrix, so that

@@ -91,7 +91,7 @@ func run(dir string, step time.Duration) error {
 	if step > 0 { // otherwise that time has passed
 		waits["named"] = [2]string{"TIMER_DELIVER_MS", strconv.FormatInt(due.UnixMilli(), 10)}
 	}
-	err = send(b.Config().ClientAddr(), due.Add(-delay), waits) // the producer's clock is right already
+	err = send(b.Addr(), due.Add(-delay), waits) // the producer's clock is right already
 	clock.Step(step)
 	if err := errors.Join(err, b.Shutdown(context.Background())); err != nil {
 		return err

@@ -1,0 +1,269 @@
+package harness
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"rmq/internal/disk/sendtime"
+	"rmq/internal/measure/results"
+	"rmq/message"
+)
+
+// Driver opens a target for load. It may declare [DriverAbilities].
+type Driver interface {
+	Name() string
+	// Open creates a target with empty queues, ready for load when it returns. An error that the user
+	// can fix is one line long.
+	Open(ctx context.Context, c Config) (Session, error)
+}
+
+// UnsupportedError explains in one line why a driver cannot measure a cell, and what would help.
+type UnsupportedError struct{ Why string }
+
+func (e *UnsupportedError) Error() string { return e.Why }
+
+// Config is the input of a driver.
+type Config struct {
+	Cell         results.Cell
+	Dir          string   // an empty directory of its own
+	Topics       []string // names of the topics; for lite topics, the name of their parent
+	SegmentBytes int64    // 0: the target's default
+	Workers      int      // how many senders there will be
+	// Event reports an event inside the target, with one of results.Event… and its duration. It
+	// may be called from any goroutine and does not block.
+	Event func(kind, detail string, took time.Duration)
+	// Consumer returns the function to which one consumer passes the bodies that it receives during the load.
+	// Each such function is for one goroutine. Do not call Consumer before the first call of Session.Sender.
+	Consumer func() func(body []byte)
+	// GroupConsumer is Consumer for a consumer group, counted from 0. Every group gets every message.
+	GroupConsumer func(group int) func(body []byte)
+	// BySlot selects a message's connection by Op.Lane modulo their number, instead of round robin. Each connection
+	// then has the same number of messages in flight at any time. See SessionAbilities.BySlot.
+	BySlot bool
+	// ConsumersWait is true if consumers must not start before SessionAbilities.Consume is called.
+	ConsumersWait bool
+	// Again is true if the same cell is measured next: a server that is warm by then must keep running.
+	Again bool
+	// Scratch is true if the stores are deleted after Verify, so that they need no clean shutdown.
+	Scratch bool
+	// WarmUp is true if the load only warms the server up.
+	WarmUp bool
+	// Restart is nil unless Session.Verify has to kill the servers. Verify then passes it a function that starts them
+	// again and returns when they acknowledge a message. Such servers are not used again.
+	Restart func(ctx context.Context, start func(ctx context.Context) error) error
+}
+
+// Kills reports whether the servers meet a kill or a fault, and so are not used again.
+func (c Config) Kills() bool { return c.Restart != nil || c.Cell.Fault() != "" }
+
+// Session is one target under load. It may declare [SessionAbilities].
+type Session interface {
+	// Sender returns the sender of one worker. ops are all the messages that the worker will ever
+	// have in flight, so that the driver can keep state for each by its Slot.
+	Sender(ops []*Op) (Sender, error)
+	// Counters is a snapshot, safe for concurrent use with load.
+	Counters() Counters
+	// Config is the full effective configuration of the target.
+	Config() map[string]string
+	// Sync returns when everything acknowledged so far is as durable as the target can make it.
+	Sync(ctx context.Context) error
+	// Verify stops the target, starts it again and hands everything it holds to the auditor.
+	// It returns ErrNothingStored if there is nothing to read, and ErrConsumed if consumers have removed it.
+	// All messages must have completed.
+	Verify(ctx context.Context, a *Auditor) error
+	// Close ends the target; messages in flight complete with an error. May be called twice.
+	Close() error
+}
+
+// Sender takes messages from one worker.
+type Sender interface {
+	// Encode makes m the message of op and returns the bytes that it will take in the log. m and
+	// its slices are valid during the call only.
+	Encode(op *Op, m *message.Message) (int, error)
+	// Send hands over the ops that were encoded since the last call, in that order. Each completes exactly once. ops is valid during the call
+	// only. Send waits while the target takes no more.
+	Send(ops []*Op)
+}
+
+// ErrNothingStored means that a driver stores nothing that could be read back.
+var ErrNothingStored = fmt.Errorf("the driver stores nothing")
+
+// ErrConsumed means that messages leave their queues once a consumer has acknowledged them. Only the messages that
+// each group received can be checked.
+var ErrConsumed = fmt.Errorf("consumers have taken the messages out of their queues")
+
+// Counters of a target since it was opened. A nil pointer was not counted.
+type Counters struct {
+	LogBytes      int64
+	Flushes       *int64
+	Writes        *int64
+	PreparedBytes int64
+	Unprepared    int64 // segments used before they were ready
+	Stalls        int64
+	// EarlyAcks counts how often the target found that it had acknowledged data before it was as safe as promised.
+	EarlyAcks *int64
+
+	// Of processes that the driver started; nil when the target is in this one, or is external.
+	CPUNanos     *int64 // user and system
+	CompileNanos *int64 // the part of it in which JVMs compiled
+	RSSBytes     *int64
+	RSSAnonBytes *int64 // without the page cache
+	DiskBytes    *int64 // dirtied or written
+	Syscalls     *int64 // reads and writes
+	// ClientNanos is the CPU time of other processes that help to generate the load; nil if there are none.
+	ClientNanos *int64
+
+	Bucket   *results.Bucket // nil without one
+	Replicas *Replicas       // nil where that is not known
+}
+
+// Replicas is the state of the nodes that hold one log.
+type Replicas struct {
+	LagBytes  int64 // how far the slowest replica trails the leader's written position
+	Unflushed int64 // bytes that the leader has written and not synced
+	Hops      []ReplicaHop
+	Nodes     []ReplicaNode
+
+	// Under automatic failover, as the master reports them:
+	Unpaired bool   // it has no partner
+	Pairing  string // changes whenever it loses or gains one
+}
+
+// ReplicaHop adds up one kind of wait of replicated appends, since the target was opened.
+type ReplicaHop struct {
+	Name         string // append, localFlush, send, remoteAppend, remoteFlush, ack
+	Count, Nanos int64
+}
+
+// ReplicaNode counts what one node has written since it was opened.
+type ReplicaNode struct {
+	ID       string
+	LogBytes int64  // end of its log
+	Written  int64  // bytes that its process made dirty or wrote; 0: not known
+	Prepared int64  // of them, zeros written ahead
+	Flushes  *int64 // syncs of its log; nil: not counted
+}
+
+// Op is one message in flight. Its worker reuses it after completion.
+type Op struct {
+	Slot int   // index within its worker
+	Lane int   // selects the connection under Config.BySlot: Slot, or in a replay the producer
+	Err  error // set by the driver before Complete
+
+	seq   int64
+	size  int64  // of its body
+	due   int64  // ns of the part's clock; closed loop: when it was sent
+	sent  int64  // ns of the part's clock
+	acked int64  // ns of the part's clock; also set for a failure
+	busy  bool   // in flight; only the worker touches it
+	owner *inbox // receives it on completion
+	next  *Op    // link in the inbox
+
+	held  bool           // it waited in the generator behind other messages
+	timed bool           // see CompleteTimed
+	parts sendtime.Parts // valid if timed
+}
+
+// Seq returns the number that identifies the message to the [Auditor]. Consecutive messages of a worker are
+// Config.Workers apart, or one more in a cell with a modest producer. Valid from Encode until Complete.
+func (o *Op) Seq() int64 { return o.seq }
+
+// Complete marks the message as acknowledged, or as failed with Err. It records the time, does not
+// block and may be called from any goroutine.
+func (o *Op) Complete() {
+	o.acked = o.owner.clock.now()
+	o.owner.push(o)
+}
+
+// PollWith has the worker of ops call poll whenever it waits, so that a [Sender] needs no goroutine for responses. poll
+// completes the messages that have one. If none has, it may wait for one, but no longer than until. Call PollWith within Session.Sender.
+func PollWith(ops []*Op, poll func(until time.Time)) { ops[0].owner.poll = poll }
+
+// inbox takes completions from any goroutine and gives them to one worker in batches: a stack
+// that is linked through the messages and taken whole. The padding keeps head and idle on cache lines of their own.
+type inbox struct {
+	clock *clock
+	poll  func(until time.Time) // see PollWith; may be nil
+	_     [48]byte
+	head  atomic.Pointer[Op]
+	_     [56]byte
+	idle  atomic.Bool // the worker is in wait
+	_     [63]byte
+	wake  chan struct{}
+}
+
+func newInbox(c *clock) *inbox {
+	return &inbox{
+		clock: c,
+		wake:  make(chan struct{}, 1),
+	}
+}
+
+// push adds a completed message and wakes the worker if it is idle.
+func (b *inbox) push(o *Op) {
+	for {
+		h := b.head.Load()
+		o.next = h
+		if b.head.CompareAndSwap(h, o) {
+			break
+		}
+	}
+
+	// Only the goroutine that clears idle sends, so the channel of capacity 1 never blocks.
+	if b.idle.Load() && b.idle.CompareAndSwap(true, false) {
+		b.wake <- struct{}{}
+	}
+}
+
+// take returns the completed messages, oldest first, linked through next.
+func (b *inbox) take() *Op {
+	if b.head.Load() == nil {
+		return nil
+	}
+
+	// The stack has the newest on top: reverse it.
+	var first *Op
+	for o := b.head.Swap(nil); o != nil; {
+		next := o.next
+		o.next = first
+		first = o
+		o = next
+	}
+	return first
+}
+
+// wait returns when a message has completed or parkCheck has passed. It reuses the timer t. Only the worker may call it.
+func (b *inbox) wait(t *time.Timer) {
+	if b.poll != nil {
+		b.pollUntil(b.clock.now() + int64(parkCheck))
+		return
+	}
+
+	// Set idle before checking head. The other way round, a push in between would wake nobody.
+	b.idle.Store(true)
+	if b.head.Load() != nil && b.idle.CompareAndSwap(true, false) {
+		return
+	}
+
+	t.Reset(parkCheck)
+	select {
+	case <-b.wake:
+	case <-t.C:
+		if !b.idle.CompareAndSwap(true, false) {
+			<-b.wake // another goroutine is sending it
+		}
+	}
+	t.Stop()
+}
+
+// pollUntil lets the sender read, if it polls. Unless a message has completed, that may last until a time of the clock.
+func (b *inbox) pollUntil(at int64) {
+	if b.head.Load() != nil {
+		at = 0
+	}
+	if b.poll != nil {
+		b.poll(b.clock.origin.Add(time.Duration(at + b.clock.skipped())))
+	}
+}

@@ -1,0 +1,160 @@
+package produce
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+
+	"rmq/internal/broker/core/metadata"
+	"rmq/internal/broker/core/msgstore"
+	"rmq/internal/broker/core/names"
+	"rmq/internal/broker/core/reject"
+	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/remoting"
+	"rmq/message"
+	"rmq/remoting/protocol"
+)
+
+// SendBackHeader is the header of a message that a consumer could not process
+// (ConsumerSendMsgBackRequestHeader).
+type SendBackHeader struct {
+	Offset            int64  `ext:"offset,required"` // in the log
+	Group             string `ext:"group,required"`
+	DelayLevel        int32  `ext:"delayLevel,required"` // 0: the broker chooses; below 0: dead letters
+	OriginMsgID       string `ext:"originMsgId"`
+	OriginTopic       string `ext:"originTopic"`
+	UnitMode          bool   `ext:"unitMode"`
+	MaxReconsumeTimes *int32 `ext:"maxReconsumeTimes"`
+}
+
+// FirstRetryLevel is the delay level of the first retry.
+const FirstRetryLevel = 3
+
+// sendBack takes back a message that a consumer could not process (36). The message is redelivered through the retry
+// topic of the group, later each time, and ends among its dead letters.
+func (svc *Service) sendBack(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+	var h SendBackHeader
+	if err := protocol.DecodeExt(req, &h); err != nil {
+		return reject.New(protocol.ResponseSystemError, err.Error()).Answer(req)
+	}
+	if no := svc.checkSendBack(svc.meta.Caller(c, req), h.Group, h.Offset); no != nil {
+		return no.Answer(req)
+	}
+	if resp := svc.mux.AskLeader(rpc.Forward{From: c, Req: req}); resp != nil {
+		return resp
+	}
+	no := svc.takeBack(req, &h)
+	if no == nil {
+		return protocol.NewResponse(req, protocol.ResponseSuccess, "")
+	}
+	return no.Answer(req)
+}
+
+// takeBack stores the retry or the dead letter for a request of sendBack.
+func (svc *Service) takeBack(req *protocol.Command, h *SendBackHeader) *reject.Error {
+	if !svc.lead.Leads() {
+		return svc.lead.NotLeading()
+	}
+	group := svc.meta.Groups.Find(h.Group)
+	if group == nil {
+		return reject.New(protocol.ResponseSubscriptionGroupNotExist, "subscription group not exist, "+h.Group)
+	}
+	c := svc.Conf()
+	if c.BrokerPermission&protocol.PermWrite == 0 {
+		return reject.New(protocol.ResponseNoPermission, fmt.Sprintf(
+			"the broker[%s] sending message is forbidden: brokerPermission is %d", c.BrokerIP1, c.BrokerPermission))
+	}
+	if group.RetryQueueNums <= 0 && h.OriginTopic == message.DLQPrefix+h.Group {
+		return reject.New(protocol.ResponseInvalidParameter, fmt.Sprintf(
+			"consumer group %s has no retry queue, so a dead letter cannot reach it: see mqadmin updateSubGroup -q 1",
+			h.Group))
+	}
+	if group.RetryQueueNums <= 0 {
+		return nil // the group wants no retries
+	}
+
+	ctx := context.WithoutCancel(svc.Tasks.Context())
+	topic, err := svc.meta.Topics.CreateRetry(ctx, h.Group, group.RetryQueueNums, false, h.UnitMode)
+	if err != nil {
+		return reject.New(protocol.ResponseSystemError, "the retry topic could not be created: "+err.Error())
+	}
+	if topic.Perm&protocol.PermWrite == 0 {
+		return reject.New(protocol.ResponseNoPermission,
+			fmt.Sprintf("the topic[%s] sending message is forbidden", topic.TopicName))
+	}
+
+	// The draft points into r, so r is released only after the message is stored.
+	r, err := svc.meta.Lookup(h.Offset)
+	defer r.Release()
+	if errors.Is(err, metadata.ErrDeleted) {
+		return nil // after an error the client would send the message to the retry topic itself
+	}
+	if err != nil {
+		return reject.New(protocol.ResponseSystemError,
+			fmt.Sprintf("look message by offset failed, %d: %v", h.Offset, err))
+	}
+	var d msgstore.Draft
+	r.Each(func(rec []byte) {
+		var m message.Record
+		if err = message.ParseRecord(rec, &m); err == nil {
+			d = svc.meta.RetryDraft(&m)
+		}
+	})
+	if err != nil {
+		return reject.New(protocol.ResponseSystemError,
+			fmt.Sprintf("the message at %d cannot be read: %v", h.Offset, err))
+	}
+
+	// The limit of a client overrides that of its group.
+	limit := group.RetryLimit()
+	if req.Version >= versionMaxReconsume && h.MaxReconsumeTimes != nil {
+		limit = *h.MaxReconsumeTimes
+	}
+	if d.ReconsumeTimes >= limit || h.DelayLevel < 0 {
+		if topic, err = svc.meta.Topics.CreateDLQ(ctx, h.Group); err != nil {
+			return reject.New(protocol.ResponseSystemError, "the dead-letter topic could not be created: "+err.Error())
+		}
+		d.Replace(message.PropDelay, "-1")
+	} else {
+		// A group of lite topics does not read the retry. It is stored all the same, as the record for tools.
+		if group.LiteParent() != "" && svc.RetryLite != nil {
+			if err := svc.RetryLite(group, &d); err != nil {
+				return reject.Of(err)
+			}
+		}
+		level := h.DelayLevel
+		if level == 0 {
+			level = FirstRetryLevel + d.ReconsumeTimes
+		}
+		d.Replace(message.PropDelay, strconv.Itoa(int(level)))
+	}
+
+	d.ReconsumeTimes++
+	d.Topic = topic.TopicName
+	d.QueueID = rand.Int32N(max(topic.WriteQueueNums, 1))
+	d.V2 = len(topic.TopicName) > message.MaxTopicBytesV1
+	d.StoreHost = svc.StoreHost
+	if r.Bytes <= rpc.AsideBytes/2 && !svc.store.ColdAt(h.Offset) { // the message and its copy
+		defer svc.mux.StepAside(rpc.FamilySend).Return()
+	}
+	no := svc.putInternal(&d)
+	if no == nil {
+		svc.store.CountBack(h.Group, &d, names.IsDLQTopic(topic.TopicName))
+	}
+	return no
+}
+
+// putInternal runs the transforms over a message that the broker itself sends, stores it and waits for
+// it to be safe.
+func (svc *Service) putInternal(d *msgstore.Draft) *reject.Error {
+	d.Seen = msgstore.ScanProps(d.Properties)
+	// The message has passed its transaction and its timer already.
+	d.Seen.Transaction = false
+	d.Seen.When.Timed = false
+	if no := svc.Transform(d); no != nil {
+		return no
+	}
+	return svc.store.StoreInternal(d)
+}

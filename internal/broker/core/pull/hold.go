@@ -1,0 +1,414 @@
+package pull
+
+import (
+	"cmp"
+	"sync"
+	"time"
+
+	"rmq/engine"
+	"rmq/internal/base/background"
+	"rmq/internal/base/memory"
+	"rmq/internal/broker/core/longpoll"
+	"rmq/internal/server/quota"
+	"rmq/remoting/protocol"
+)
+
+// PullRequestHold holds pulls that found nothing, by topic and queue, until a matching message arrives or they time out
+// (org.apache.rocketmq.broker.longpolling.PullRequestHoldService). Each is then read once more and answered with
+// whatever that finds. Safe for concurrent use.
+//
+// PullOp.finish adds a pull. The store's dispatcher calls arrive for each record of a queue that has held pulls, and
+// Sweep finds those that have timed out. A woken pull goes to the pull executor, which calls heldPull.Run.
+type PullRequestHold struct {
+	svc *Service
+
+	Mu     sync.Mutex
+	Table  map[HoldKey]*heldQueue
+	n      int       // held pulls
+	swept  time.Time // the time of the last sweep
+	closed bool
+}
+
+// HoldKey identifies the queue for which pulls are held.
+type HoldKey struct {
+	Topic string
+	Queue int32
+}
+
+// heldQueue lists the pulls held for one queue. It is kept for a while when empty, because the pulls of consumers that
+// keep up come and go with every message.
+type heldQueue struct {
+	key        HoldKey
+	Head, tail *heldPull
+	idle       int // sweeps that found it empty
+}
+
+// heldPull is one held pull. It is in two doubly linked lists:
+//
+//	of its queue:       heldQueue.Head ⇄ … prev ⇄ h ⇄ next … ⇄ heldQueue.tail
+//	of its connection:  … older ⇄ h ⇄ newer … ⇄ pullConn.held
+type heldPull struct {
+	PullParams
+	wait   longpoll.Poll
+	grant  quota.Grant // if it has waited for a quota
+	passed bool        // a message has arrived that its filter skips; guarded by the lock of PullRequestHold
+
+	queue        *heldQueue // nil once it has left
+	prev, next   *heldPull
+	older, newer *heldPull
+}
+
+// Times of the hold.
+const (
+	holdSweep     = 500 * time.Millisecond // between two sweeps
+	holdIdleSweep = 20                     // an empty queue is forgotten after this many sweeps
+	// HoldPassed is the time after which a pull ends if its filter has skipped messages. They count as lag until then.
+	HoldPassed = 2 * time.Second
+)
+
+func newPullRequestHold(svc *Service) *PullRequestHold {
+	return &PullRequestHold{
+		svc:   svc,
+		Table: map[HoldKey]*heldQueue{},
+	}
+}
+
+// Len returns the number of held pulls.
+func (s *PullRequestHold) Len() int {
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
+	return s.n
+}
+
+// admit returns why a connection cannot have another held pull.
+func (s *PullRequestHold) admit(cs *pullConn) error {
+	if s.svc.Memory.Level() < memory.Full {
+		return nil
+	}
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
+	held := 0
+	for h := cs.held; h != nil && held < longpoll.Granted; h = h.older {
+		held++
+	}
+	if held < longpoll.Granted {
+		return nil
+	}
+	return s.svc.Memory.Lacks(memory.Full, "further waiting pulls")
+}
+
+// Hold holds a pull until deadline. It drops the pull if its connection has closed, and answers it at once after close.
+func (s *PullRequestHold) Hold(p *PullParams, deadline time.Time) {
+	h := p.held(deadline)
+	key := HoldKey{p.Topic.TopicName, p.queueID}
+
+	s.Mu.Lock()
+	if p.cs.gone {
+		s.Mu.Unlock()
+		return
+	}
+	if s.closed {
+		s.Mu.Unlock()
+		h.Run()
+		return
+	}
+	q := s.Table[key]
+	if q == nil {
+		q = &heldQueue{key: key}
+		s.Table[key] = q
+		s.svc.store.Watch(key.Topic, key.Queue)
+	}
+	q.push(h)
+	s.n++
+	s.Mu.Unlock()
+
+	// Nothing announces a message that arrived between the empty read and the watch, nor a reset or a new subscription
+	// in that time. Check for them now that the pull is in the table.
+	_, high, ok := s.svc.store.QueueRange(key.Topic, key.Queue)
+	arrived := ok && high > h.offset && !h.beyond
+	missed := arrived ||
+		s.svc.clients.Offsets.HasReset(p.Group.GroupName, key.Topic, key.Queue) ||
+		h.outdated()
+	if missed {
+		s.Mu.Lock()
+		left := s.leave(h)
+		s.Mu.Unlock()
+		if left {
+			s.wake(h)
+		}
+	}
+}
+
+// push appends h to the list of q and to that of its connection. Called with the lock of PullRequestHold held.
+func (q *heldQueue) push(h *heldPull) {
+	h.queue = q
+	h.prev = q.tail
+	if q.tail == nil {
+		q.Head = h
+	} else {
+		q.tail.next = h
+	}
+	q.tail = h
+	q.idle = 0
+
+	h.older = h.cs.held
+	if h.older != nil {
+		h.older.newer = h
+	}
+	h.cs.held = h
+}
+
+// leave removes h from both lists, or returns false if another goroutine already has. Called with mu held.
+func (s *PullRequestHold) leave(h *heldPull) bool {
+	q := h.queue
+	if q == nil {
+		return false
+	}
+
+	// Unlink h from its queue.
+	if h.prev == nil {
+		q.Head = h.next
+	} else {
+		h.prev.next = h.next
+	}
+	if h.next == nil {
+		q.tail = h.prev
+	} else {
+		h.next.prev = h.prev
+	}
+
+	// Unlink h from its connection, which points at the newest pull only.
+	if h.newer == nil {
+		h.cs.held = h.older
+	} else {
+		h.newer.older = h.older
+	}
+	if h.older != nil {
+		h.older.newer = h.newer
+	}
+
+	h.queue = nil
+	h.prev = nil
+	h.next = nil
+	h.older = nil
+	h.newer = nil
+	s.n--
+	return true
+}
+
+// pick removes the matching pulls from q and prepends them to woken, a list linked by next. Called with mu held.
+func (s *PullRequestHold) pick(q *heldQueue, woken *heldPull, match func(h *heldPull) bool) *heldPull {
+	for h := q.Head; h != nil; {
+		next := h.next
+		if match(h) && s.leave(h) {
+			h.next = woken
+			woken = h
+		}
+		h = next
+	}
+	return woken
+}
+
+// everyPull is the match function that selects all pulls.
+func everyPull(*heldPull) bool { return true }
+
+// Arrive wakes the pulls that match a new record, and reports whether others still wait for its queue. It runs on the
+// dispatcher of the store and does not block.
+func (s *PullRequestHold) Arrive(a *engine.Arrival) (waiting bool) {
+	s.Mu.Lock()
+	var woken *heldPull
+	// This does not call wakeQueue, because passing the topic as a string would copy it.
+	if q := s.Table[HoldKey{string(a.Topic), a.QueueID}]; q != nil {
+		woken = s.pick(q, nil, func(h *heldPull) bool {
+			if a.QueueOffset < h.offset || h.beyond {
+				return false
+			}
+			h.passed = true
+			return h.Takes(a)
+		})
+		waiting = q.Head != nil
+	}
+	s.Mu.Unlock()
+	s.wakeAll(woken)
+	return waiting
+}
+
+// wakeQueue wakes the matching pulls of one queue.
+func (s *PullRequestHold) wakeQueue(topic string, queue int32, match func(h *heldPull) bool) {
+	s.Mu.Lock()
+	var woken *heldPull
+	if q := s.Table[HoldKey{topic, queue}]; q != nil {
+		woken = s.pick(q, nil, match)
+	}
+	s.Mu.Unlock()
+	s.wakeAll(woken)
+}
+
+// resubscribed wakes a group's pulls of a topic after a heartbeat has replaced the subscription. The members then pull
+// again with the new one, before messages arrive that only the new one selects.
+func (s *PullRequestHold) resubscribed(group string, topic *protocol.TopicConfig) {
+	for id := range topic.ReadQueueNums {
+		s.wakeQueue(topic.TopicName, id, func(h *heldPull) bool {
+			return h.Group.GroupName == group
+		})
+	}
+}
+
+// wakeBeyond wakes the pulls that wait for a leader. It is called when there is one.
+func (s *PullRequestHold) wakeBeyond() {
+	s.Mu.Lock()
+	var woken *heldPull
+	for _, q := range s.Table {
+		woken = s.pick(q, woken, func(h *heldPull) bool {
+			return h.beyond
+		})
+	}
+	s.Mu.Unlock()
+	s.wakeAll(woken)
+}
+
+// wakeAll wakes the pulls in a list that pick has built.
+func (s *PullRequestHold) wakeAll(h *heldPull) {
+	for h != nil {
+		next := h.next
+		h.next = nil
+		s.wake(h)
+		h = next
+	}
+}
+
+// wake submits h to its pull executor, or refuses it if the executor is full.
+func (s *PullRequestHold) wake(h *heldPull) {
+	s.svc.mux.Executors[h.family()].Offer(h)
+}
+
+// Sweep wakes the pulls whose wait is over, and forgets idle queues.
+func (s *PullRequestHold) Sweep(now time.Time) {
+	s.Mu.Lock()
+	if now.Sub(s.swept) < holdSweep {
+		s.Mu.Unlock()
+		return
+	}
+	s.swept = now
+
+	var woken *heldPull
+	for key, q := range s.Table {
+		woken = s.pick(q, woken, func(h *heldPull) bool {
+			lags := h.passed && now.Sub(h.began) >= HoldPassed
+			return lags || h.wait.Over(now)
+		})
+		if q.Head != nil {
+			continue
+		}
+		q.idle++
+		if q.idle > holdIdleSweep {
+			delete(s.Table, key)
+			s.svc.store.Unwatch(key.Topic, key.Queue)
+		}
+	}
+	s.Mu.Unlock()
+	s.wakeAll(woken)
+}
+
+// drop forgets the pulls of a connection that has closed.
+func (s *PullRequestHold) drop(cs *pullConn) {
+	s.Mu.Lock()
+	defer s.Mu.Unlock()
+	cs.gone = true
+	for cs.held != nil {
+		s.leave(cs.held)
+	}
+}
+
+// close answers all pulls as if they had timed out. Later pulls are not held.
+func (s *PullRequestHold) close() {
+	s.Mu.Lock()
+	s.closed = true
+	var woken *heldPull
+	for key, q := range s.Table {
+		woken = s.pick(q, woken, everyPull)
+		delete(s.Table, key)
+		s.svc.store.Unwatch(key.Topic, key.Queue)
+	}
+	s.Mu.Unlock()
+
+	for h := woken; h != nil; {
+		next := h.next
+		h.next = nil
+		h.Run()
+		h = next
+	}
+}
+
+// Run implements job: it reads the queue again and answers the pull. An offset that came with the pull was already
+// committed on its arrival.
+func (h *heldPull) Run() {
+	svc := h.cs.svc
+	op := h.op()
+
+	// op may be back in its pool by the time of a panic, so copy what the answer needs.
+	cs := op.cs
+	opaque := op.opaque
+	ser := op.ser
+	defer func() {
+		if p := recover(); p != nil {
+			cs.pullPanicked(opaque, ser, p)
+		}
+	}()
+
+	op.began = time.Now()
+	op.Topic = svc.meta.Topics.Get(h.Topic.TopicName)
+	if op.Topic == nil {
+		op.Topic = h.Topic
+		op.end(protocol.ResponseTopicNotExist, "the topic "+h.Topic.TopicName+" has been deleted")
+		op.Release()
+		return
+	}
+
+	if no := svc.meta.Barred(h.Group.GroupName, op.Topic.TopicName); no != nil {
+		op.resp = protocol.PullResponse{NextBeginOffset: op.offset}
+		op.end(no.Code, no.Remark)
+		op.Release()
+		return
+	}
+
+	// The group's offset may have moved while the pull was held: by a reset, or because this node began to lead.
+	if svc.lead.Leads() {
+		group := h.Group.GroupName
+		topic := op.Topic.TopicName
+		if !op.led || svc.clients.Offsets.HasReset(group, topic, h.queueID) {
+			op.led = true
+			if op.moved([]byte(group), []byte(topic)) {
+				return
+			}
+		}
+	}
+
+	// The quota of the group may have changed, too.
+	op.Group = cmp.Or(svc.meta.Groups.Get(h.Group.GroupName), h.Group)
+	if !op.reserve(h.wait.Deadline()) {
+		return
+	}
+
+	// Read from memory if possible. Unlike the reader of a connection, this goroutine may then wait for a disk.
+	if !op.read(true) {
+		background.Yield()
+		op.readDisk()
+		return
+	}
+	if op.Result.Count() > 0 {
+		background.Foreground(op.began)
+	}
+	op.finish()
+}
+
+// Refuse implements job.
+func (h *heldPull) Refuse(cause string) { h.op().Refuse(cause) }
+
+// op returns an operation that ends the pull.
+func (h *heldPull) op() *PullOp {
+	op := h.cs.svc.PullPool.Get().(*PullOp)
+	op.PullParams = h.PullParams
+	op.grant = h.grant
+	return op
+}

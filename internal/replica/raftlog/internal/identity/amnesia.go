@@ -47,7 +47,9 @@ func (a *Admission) remember(mine PeerInfo, others map[string]*PeerInfo) (bool, 
 		}
 		reached++
 		term = max(term, o.Term)
-		if o.Amnesia || o.Resolved || !knownAsVoter(s.ID, others) {
+		// A node that has lost its directory responds as an incarnation that no leader has let in. Its vote is gone too.
+		emptied := o.ID != string(s.ID) && !knownAsVoter(raft.ServerID(o.ID), others)
+		if o.Amnesia || o.Resolved || emptied || !knownAsVoter(s.ID, others) {
 			amnesiac++
 		}
 		if longer(o.heir(), longest) {

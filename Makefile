@@ -80,7 +80,7 @@ bench-quick: build ## measure flush × replication in under 90 s, and write repo
 
 # What make test runs on other systems. The remaining tests use /proc, namespaces or GNU tools, or for Windows the paths,
 # errors and mappings of Unix.
-PACKAGES_windows = ./internal/wire/acl ./internal/wire/filter ./message ./internal/disk/format ./engine/internal/logmap ./engine/storetool ./remoting/protocol \
+PACKAGES_windows = ./internal/wire/acl ./internal/wire/filter ./message ./internal/disk/format ./engine/internal/logmap ./engine/storetool ./internal/wire/codec \
 	./internal/broker/addon/receive/lite ./internal/broker/addon/receive/pop ./internal/broker/core/tablelog ./internal/broker/addon/delay/timer ./internal/broker/addon/txn/transaction ./internal/front/scratch ./rmqtest
 PACKAGES_darwin  = $(PACKAGES_windows) ./engine ./engine/internal/... ./internal/wire/remoting ./internal/broker ./client ./internal/namesrv
 SYSTEM_PACKAGES := $(PACKAGES_$(shell $(GO) env GOHOSTOS 2>/dev/null))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"rmq/internal/base/run"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/retire"
 	"rmq/remoting/protocol"
 )
@@ -40,29 +41,30 @@ const OrderNamespace = "ORDER_TOPIC_CONFIG"
 // Client returns the client that a belongs to.
 func (a *Admin) Client() *Client { return a.c }
 
-// Invoke sends any request to addr; header is a struct of package protocol, or nil. The answer is
-// returned whatever its code.
-func (a *Admin) Invoke(
-	ctx context.Context,
-	addr string,
-	code protocol.RequestCode,
-	header any,
-	body []byte,
-) (*protocol.Command, error) {
+// Invoke sends any request to addr, by its code in docs/reference/requests.md. header is nil, or points to a struct whose
+// fields have tags such as `ext:"topic"`. The response is returned whatever its code.
+func (a *Admin) Invoke(ctx context.Context, addr string, code int32, header any, body []byte) (*protocol.Response, error) {
 	ctx, cancel := boundedBy(ctx, adminTimeout)
 	defer cancel()
-	req := a.c.newRequest(code, header, body)
-	return a.c.invoke(ctx, addr, req)
+	resp, err := a.c.invoke(ctx, addr, a.c.newRequest(codec.RequestCode(code), header, body))
+	if err != nil {
+		return nil, err
+	}
+	r := &protocol.Response{Code: protocol.ResponseCode(resp.Code), Remark: string(resp.Remark), Fields: map[string]string{}, Body: resp.Body}
+	for _, f := range resp.Ext {
+		r.Fields[string(f.Key)] = string(f.Value)
+	}
+	return r, nil
 }
 
 // call is like Client.call, with adminTimeout as the default time limit.
 func (a *Admin) call(
 	ctx context.Context,
 	addr string,
-	code protocol.RequestCode,
+	code codec.RequestCode,
 	header any,
 	body []byte,
-) (*protocol.Command, error) {
+) (*codec.Command, error) {
 	ctx, cancel := boundedBy(ctx, adminTimeout)
 	defer cancel()
 	return a.c.call(ctx, addr, code, header, body)
@@ -72,7 +74,7 @@ func (a *Admin) call(
 func (a *Admin) do(
 	ctx context.Context,
 	addr string,
-	code protocol.RequestCode,
+	code codec.RequestCode,
 	header any,
 	body []byte,
 ) error {
@@ -83,9 +85,9 @@ func (a *Admin) do(
 // askServers calls the name servers one after the other until one answers.
 func (a *Admin) askServers(
 	ctx context.Context,
-	code protocol.RequestCode,
+	code codec.RequestCode,
 	header any,
-) (*protocol.Command, error) {
+) (*codec.Command, error) {
 	return a.c.callNameServer(ctx, code, header, nil)
 }
 
@@ -93,12 +95,12 @@ func (a *Admin) askServers(
 // successful answers by address.
 func (a *Admin) tellServers(
 	ctx context.Context,
-	code protocol.RequestCode,
+	code codec.RequestCode,
 	header any,
 	body []byte,
-) (map[string]*protocol.Command, error) {
+) (map[string]*codec.Command, error) {
 	addrs := a.c.servers.addrs
-	answers := make([]*protocol.Command, len(addrs))
+	answers := make([]*codec.Command, len(addrs))
 	errs := make([]error, len(addrs))
 	round := run.New(ctx, "name servers")
 	for i, addr := range addrs {
@@ -109,7 +111,7 @@ func (a *Admin) tellServers(
 	}
 	_ = round.Wait() // the errors go to errs
 
-	out := map[string]*protocol.Command{}
+	out := map[string]*codec.Command{}
 	for i, addr := range addrs {
 		if errs[i] == nil {
 			out[addr] = answers[i]
@@ -149,7 +151,7 @@ func (a *Admin) Queues(ctx context.Context, topic string) ([]MessageQueue, error
 
 // Cluster lists clusters and brokers.
 func (a *Admin) Cluster(ctx context.Context) (*protocol.ClusterInfo, error) {
-	resp, err := a.askServers(ctx, protocol.RequestGetBrokerClusterInfo, nil)
+	resp, err := a.askServers(ctx, codec.RequestGetBrokerClusterInfo, nil)
 	return decode[protocol.ClusterInfo](resp, err)
 }
 
@@ -249,8 +251,8 @@ func anyAddr(addrs map[int64]string) string {
 
 // RuntimeInfo returns the state of a broker as texts by name.
 func (a *Admin) RuntimeInfo(ctx context.Context, addr string) (map[string]string, error) {
-	resp, err := a.call(ctx, addr, protocol.RequestGetBrokerRuntimeInfo, nil, nil)
-	t, err := decode[protocol.KVTable](resp, err)
+	resp, err := a.call(ctx, addr, codec.RequestGetBrokerRuntimeInfo, nil, nil)
+	t, err := decode[codec.KVTable](resp, err)
 	if err != nil {
 		return nil, err
 	}
@@ -259,7 +261,7 @@ func (a *Admin) RuntimeInfo(ctx context.Context, addr string) (map[string]string
 
 // BrokerConfig returns the configuration of a broker.
 func (a *Admin) BrokerConfig(ctx context.Context, addr string) (map[string]string, error) {
-	resp, err := a.call(ctx, addr, protocol.RequestGetBrokerConfig, nil, nil)
+	resp, err := a.call(ctx, addr, codec.RequestGetBrokerConfig, nil, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -280,7 +282,7 @@ func (a *Admin) ChangeBrokerConfig(
 	changes map[string]string,
 ) (remark string, err error) {
 	body := formatProperties(changes)
-	resp, err := a.call(ctx, addr, protocol.RequestUpdateBrokerConfig, nil, body)
+	resp, err := a.call(ctx, addr, codec.RequestUpdateBrokerConfig, nil, body)
 	if err != nil {
 		return "", err
 	}
@@ -289,7 +291,7 @@ func (a *Admin) ChangeBrokerConfig(
 
 // NameServerConfigs returns the configurations of all name servers, by address.
 func (a *Admin) NameServerConfigs(ctx context.Context) (map[string]map[string]string, error) {
-	answers, err := a.tellServers(ctx, protocol.RequestGetNameServerConfig, nil, nil)
+	answers, err := a.tellServers(ctx, codec.RequestGetNameServerConfig, nil, nil)
 	out := map[string]map[string]string{}
 	for addr, resp := range answers {
 		out[addr] = parseProperties(resp.Body)
@@ -300,91 +302,66 @@ func (a *Admin) NameServerConfigs(ctx context.Context) (map[string]map[string]st
 // UpdateNameServerConfig changes keys of the configuration of every name server.
 func (a *Admin) UpdateNameServerConfig(ctx context.Context, changes map[string]string) error {
 	body := formatProperties(changes)
-	_, err := a.tellServers(ctx, protocol.RequestUpdateNameServerConfig, nil, body)
+	_, err := a.tellServers(ctx, codec.RequestUpdateNameServerConfig, nil, body)
 	return err
-}
-
-// Stats returns a statistic of a broker over a minute, an hour and a day, such as TOPIC_PUT_NUMS of a topic or
-// GROUP_GET_NUMS of topic@group. It returns [ErrNotFound] if the broker has counted nothing under that key.
-func (a *Admin) Stats(ctx context.Context, addr, name, key string) (*protocol.BrokerStatsData, error) {
-	h := &protocol.ViewBrokerStatsHeader{StatsName: name, StatsKey: key}
-	resp, err := a.call(ctx, addr, protocol.RequestViewBrokerStatsData, h, nil)
-	s, err := decode[protocol.BrokerStatsData](resp, err)
-	if hasCode(err, protocol.ResponseSystemError) {
-		return nil, fmt.Errorf("%w: %w", ErrNotFound, err)
-	}
-	return s, err
-}
-
-// HAStatus returns how far a broker's replicas lag.
-func (a *Admin) HAStatus(ctx context.Context, addr string) (*protocol.HARuntimeInfo, error) {
-	resp, err := a.call(ctx, addr, protocol.RequestGetBrokerHAStatus, nil, nil)
-	return decode[protocol.HARuntimeInfo](resp, err)
-}
-
-// Epochs returns the parts of a broker's log, each with the master's epoch or the group's term in which it was
-// written.
-func (a *Admin) Epochs(ctx context.Context, addr string) (*protocol.EpochEntryCache, error) {
-	resp, err := a.call(ctx, addr, protocol.RequestGetBrokerEpochCache, nil, nil)
-	return decode[protocol.EpochEntryCache](resp, err)
 }
 
 // TransferLeader makes the leader of a group, at addr, hand over to the member peer. An empty peer selects the
 // member with the longest log.
 func (a *Admin) TransferLeader(ctx context.Context, addr, peer string) error {
-	h := &protocol.TransferLeaderHeader{Peer: peer}
-	return a.do(ctx, addr, protocol.RequestTransferLeader, h, nil)
+	h := &codec.TransferLeaderHeader{Peer: peer}
+	return a.do(ctx, addr, codec.RequestTransferLeader, h, nil)
 }
 
 // ChangeMember changes the members of a group through its leader at addr. It adds a member without a vote, promotes
 // it to a voter once it has caught up, or removes it. peerAddr, the address of the member's log port, is only for
 // adding.
 func (a *Admin) ChangeMember(ctx context.Context, addr, action, peer, peerAddr string) error {
-	h := &protocol.ChangeMemberHeader{
+	h := &codec.ChangeMemberHeader{
 		Action: action,
 		Peer:   peer,
 		Addr:   peerAddr,
 	}
-	return a.do(ctx, addr, protocol.RequestChangeMember, h, nil)
+	return a.do(ctx, addr, codec.RequestChangeMember, h, nil)
 }
 
 // CleanExpiredConsumeQueues has a broker remove queues whose messages are all gone.
 func (a *Admin) CleanExpiredConsumeQueues(ctx context.Context, addr string) error {
-	return a.do(ctx, addr, protocol.RequestCleanExpiredConsumeQueue, nil, nil)
+	return a.do(ctx, addr, codec.RequestCleanExpiredConsumeQueue, nil, nil)
 }
 
 // CleanUnusedTopics makes a broker remove the queues of deleted topics.
 func (a *Admin) CleanUnusedTopics(ctx context.Context, addr string) error {
-	return a.do(ctx, addr, protocol.RequestCleanUnusedTopic, nil, nil)
+	return a.do(ctx, addr, codec.RequestCleanUnusedTopic, nil, nil)
 }
 
 // DeleteExpiredCommitLog makes a broker remove its expired segments now.
 func (a *Admin) DeleteExpiredCommitLog(ctx context.Context, addr string) error {
-	return a.do(ctx, addr, protocol.RequestDeleteExpiredCommitLog, nil, nil)
+	return a.do(ctx, addr, codec.RequestDeleteExpiredCommitLog, nil, nil)
 }
 
 // WipeWritePerm makes a broker read-only in the routes of every name server, and returns the number of topics that
 // each of them changed. This lasts until the master restarts or another node leads; with Apache's broker, also only until it
 // registers a change.
 func (a *Admin) WipeWritePerm(ctx context.Context, brokerName string) (map[string]int, error) {
-	answers, err := a.setWritePerm(ctx, protocol.RequestWipeWritePermOfBroker, &retire.Header{BrokerName: brokerName})
+	answers, err := a.setWritePerm(ctx, codec.RequestWipeWritePermOfBroker, &retire.Header{BrokerName: brokerName})
 	return topicCounts(answers, "wipeTopicCount"), err
 }
 
 // RetireBroker is [Admin.WipeWritePerm] for good: all replicas of an rmq broker store it until [Admin.AddWritePerm].
 func (a *Admin) RetireBroker(ctx context.Context, brokerName string) (map[string]int, error) {
-	answers, err := a.setWritePerm(ctx, protocol.RequestWipeWritePermOfBroker, &retire.Header{BrokerName: brokerName, Retired: true})
+	answers, err := a.setWritePerm(ctx, codec.RequestWipeWritePermOfBroker, &retire.Header{BrokerName: brokerName, Retired: true})
 	return topicCounts(answers, "wipeTopicCount"), err
 }
 
 // AddWritePerm undoes [Admin.WipeWritePerm] and [Admin.RetireBroker].
 func (a *Admin) AddWritePerm(ctx context.Context, brokerName string) (map[string]int, error) {
-	answers, err := a.setWritePerm(ctx, protocol.RequestAddWritePermOfBroker, &retire.Header{BrokerName: brokerName})
+	answers, err := a.setWritePerm(ctx, codec.RequestAddWritePermOfBroker, &retire.Header{BrokerName: brokerName})
 	return topicCounts(answers, "addTopicCount"), err
 }
 
 // setWritePerm sends a request to the name servers. Apache's and earlier ones do not pass it on, so then it also goes to the master.
-func (a *Admin) setWritePerm(ctx context.Context, code protocol.RequestCode, h *retire.Header) (map[string]*protocol.Command, error) {
+func (a *Admin) setWritePerm(ctx context.Context, code codec.RequestCode, h *retire.Header) (map[string]*codec.Command, error) {
 	answers, err := a.tellServers(ctx, code, h, nil)
 	confirmation := retire.ExtStored
 	if h.Retired {
@@ -414,27 +391,27 @@ func (a *Admin) setWritePerm(ctx context.Context, code protocol.RequestCode, h *
 
 // PutKV stores a value at every name server.
 func (a *Admin) PutKV(ctx context.Context, namespace, key, value string) error {
-	h := &protocol.PutKVConfigHeader{
+	h := &codec.PutKVConfigHeader{
 		Namespace: namespace,
 		Key:       key,
 		Value:     value,
 	}
-	_, err := a.tellServers(ctx, protocol.RequestPutKVConfig, h, nil)
+	_, err := a.tellServers(ctx, codec.RequestPutKVConfig, h, nil)
 	return err
 }
 
 // DeleteKV removes a value at every name server.
 func (a *Admin) DeleteKV(ctx context.Context, namespace, key string) error {
-	h := &protocol.KVConfigHeader{Namespace: namespace, Key: key}
-	_, err := a.tellServers(ctx, protocol.RequestDeleteKVConfig, h, nil)
+	h := &codec.KVConfigHeader{Namespace: namespace, Key: key}
+	_, err := a.tellServers(ctx, codec.RequestDeleteKVConfig, h, nil)
 	return err
 }
 
 // KV reads a value from a name server; [ErrNotFound] if there is none.
 func (a *Admin) KV(ctx context.Context, namespace, key string) (string, error) {
-	h := &protocol.KVConfigHeader{Namespace: namespace, Key: key}
-	resp, err := a.askServers(ctx, protocol.RequestGetKVConfig, h)
-	kv, err := header[protocol.GetKVConfigResponse](resp, err)
+	h := &codec.KVConfigHeader{Namespace: namespace, Key: key}
+	resp, err := a.askServers(ctx, codec.RequestGetKVConfig, h)
+	kv, err := header[codec.GetKVConfigResponse](resp, err)
 	if err != nil {
 		return "", notFound(err)
 	}
@@ -443,9 +420,9 @@ func (a *Admin) KV(ctx context.Context, namespace, key string) (string, error) {
 
 // KVs returns all values of a namespace, [ErrNotFound] if it does not exist.
 func (a *Admin) KVs(ctx context.Context, namespace string) (map[string]string, error) {
-	h := &protocol.GetKVListHeader{Namespace: namespace}
-	resp, err := a.askServers(ctx, protocol.RequestGetKVListByNamespace, h)
-	t, err := decode[protocol.KVTable](resp, err)
+	h := &codec.GetKVListHeader{Namespace: namespace}
+	resp, err := a.askServers(ctx, codec.RequestGetKVListByNamespace, h)
+	t, err := decode[codec.KVTable](resp, err)
 	if err != nil {
 		return nil, notFound(err)
 	}
@@ -463,4 +440,10 @@ func notFound(err error) error {
 		return fmt.Errorf("%w: %w", ErrNotFound, err)
 	}
 	return err
+}
+
+// Scrub has the broker at addr verify all its stored data now, and repair what is corrupt. It does not wait. With
+// acceptLoss the broker gives up corrupt records that wait for an unreachable replica, or that its disk cannot read.
+func (a *Admin) Scrub(ctx context.Context, addr string, acceptLoss bool) error {
+	return a.do(ctx, addr, codec.RequestScrub, &codec.ScrubHeader{AcceptLoss: acceptLoss}, nil)
 }

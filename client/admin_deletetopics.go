@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"rmq/internal/base/run"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -61,8 +62,8 @@ func (a *Admin) DeleteTopics(ctx context.Context, cluster string, topics []strin
 func (a *Admin) deleteTopicsAt(ctx context.Context, addr string, topics []string) error {
 	bounded, cancel := boundedBy(ctx, listTimeout(len(topics)))
 	defer cancel()
-	body := protocol.EncodeBody(protocol.TopicList{TopicList: topics})
-	err := a.do(bounded, addr, protocol.RequestDeleteTopicList, nil, body)
+	body := codec.EncodeBody(codec.TopicList{TopicList: topics})
+	err := a.do(bounded, addr, codec.RequestDeleteTopicList, nil, body)
 	if !hasCode(err, protocol.ResponseRequestCodeNotSupported) {
 		return err
 	}

@@ -9,29 +9,30 @@ import (
 	"strings"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
 
 // CreateGroup makes a consumer group at a broker, or changes it.
 func (a *Admin) CreateGroup(ctx context.Context, addr string, cfg *protocol.SubscriptionGroupConfig) error {
-	body := protocol.EncodeBody(cfg)
-	return a.do(ctx, addr, protocol.RequestUpdateAndCreateSubscriptionGroup, nil, body)
+	body := codec.EncodeBody(cfg)
+	return a.do(ctx, addr, codec.RequestUpdateAndCreateSubscriptionGroup, nil, body)
 }
 
 // CreateGroups makes or changes several groups at a broker with one request (5.x).
 func (a *Admin) CreateGroups(ctx context.Context, addr string, cfgs []*protocol.SubscriptionGroupConfig) error {
 	ctx, cancel := boundedBy(ctx, listTimeout(len(cfgs)))
 	defer cancel()
-	body := protocol.EncodeBody(protocol.SubscriptionGroupList{GroupConfigList: cfgs})
-	return a.do(ctx, addr, protocol.RequestUpdateAndCreateSubscriptionGroupList, nil, body)
+	body := codec.EncodeBody(codec.SubscriptionGroupList{GroupConfigList: cfgs})
+	return a.do(ctx, addr, codec.RequestUpdateAndCreateSubscriptionGroupList, nil, body)
 }
 
 // Group returns a broker's configuration of a consumer group, or [ErrNotFound]. Brokers before 5.0 cannot return a
 // single group, so Group reads all of theirs.
 func (a *Admin) Group(ctx context.Context, addr, group string) (*protocol.SubscriptionGroupConfig, error) {
-	h := &protocol.GroupHeader{Group: group}
-	resp, err := a.call(ctx, addr, protocol.RequestGetSubscriptionGroupConfig, h, nil)
+	h := &codec.GroupHeader{Group: group}
+	resp, err := a.call(ctx, addr, codec.RequestGetSubscriptionGroupConfig, h, nil)
 	g, err := decode[protocol.SubscriptionGroupConfig](resp, err)
 	switch {
 	case hasCode(err, protocol.ResponseRequestCodeNotSupported):
@@ -48,7 +49,7 @@ func (a *Admin) Group(ctx context.Context, addr, group string) (*protocol.Subscr
 
 // Groups returns all consumer groups of a broker.
 func (a *Admin) Groups(ctx context.Context, addr string) (*protocol.SubscriptionGroupWrapper, error) {
-	resp, err := a.call(ctx, addr, protocol.RequestGetAllSubscriptionGroupConfig, nil, nil)
+	resp, err := a.call(ctx, addr, codec.RequestGetAllSubscriptionGroupConfig, nil, nil)
 	all, err := decode[protocol.SubscriptionGroupWrapper](resp, err)
 	if !hasCode(err, protocol.ResponseSystemError) {
 		return all, err
@@ -59,8 +60,8 @@ func (a *Admin) Groups(ctx context.Context, addr string) (*protocol.Subscription
 		SubscriptionGroupTable: map[string]*protocol.SubscriptionGroupConfig{},
 	}
 	err = a.inParts(err, func(from, most *int32) (*int32, error) {
-		req := &protocol.GetAllSubscriptionGroupHeader{GroupSeq: from, MaxGroupNum: most}
-		resp, err := a.call(ctx, addr, protocol.RequestGetAllSubscriptionGroupConfig, req, nil)
+		req := &codec.GetAllSubscriptionGroupHeader{GroupSeq: from, MaxGroupNum: most}
+		resp, err := a.call(ctx, addr, codec.RequestGetAllSubscriptionGroupConfig, req, nil)
 		part, err := decode[protocol.SubscriptionGroupWrapper](resp, err)
 		if err != nil {
 			return nil, err
@@ -68,7 +69,7 @@ func (a *Admin) Groups(ctx context.Context, addr string) (*protocol.Subscription
 		all.DataVersion = part.DataVersion
 		all.ForbiddenTable = part.ForbiddenTable
 		maps.Copy(all.SubscriptionGroupTable, part.SubscriptionGroupTable)
-		h, err := header[protocol.GetAllSubscriptionGroupResponse](resp, nil)
+		h, err := header[codec.GetAllSubscriptionGroupResponse](resp, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -82,12 +83,12 @@ func (a *Admin) Groups(ctx context.Context, addr string) (*protocol.Subscription
 
 // DeleteGroup removes a consumer group from a broker. With cleanOffsets it removes the group's offsets too.
 func (a *Admin) DeleteGroup(ctx context.Context, addr, group string, cleanOffsets bool) error {
-	h := &protocol.DeleteSubscriptionGroupHeader{
+	h := &codec.DeleteSubscriptionGroupHeader{
 		GroupName:    group,
 		CleanOffset:  cleanOffsets,
 		RemoveOffset: cleanOffsets,
 	}
-	return a.do(ctx, addr, protocol.RequestDeleteSubscriptionGroup, h, nil)
+	return a.do(ctx, addr, codec.RequestDeleteSubscriptionGroup, h, nil)
 }
 
 // GroupForbidden reports whether a group may read a topic at a broker. If readable is not nil, it sets that first.
@@ -96,12 +97,12 @@ func (a *Admin) GroupForbidden(
 	addr, group, topic string,
 	readable *bool,
 ) (*protocol.GroupForbidden, error) {
-	h := &protocol.GroupForbiddenHeader{
+	h := &codec.GroupForbiddenHeader{
 		Group:    group,
 		Topic:    topic,
 		Readable: readable,
 	}
-	resp, err := a.call(ctx, addr, protocol.RequestUpdateAndGetGroupForbidden, h, nil)
+	resp, err := a.call(ctx, addr, codec.RequestUpdateAndGetGroupForbidden, h, nil)
 	return decode[protocol.GroupForbidden](resp, err)
 }
 
@@ -139,8 +140,8 @@ func (a *Admin) ConsumerConnectionAt(
 	ctx context.Context,
 	addr, group string,
 ) (*protocol.ConsumerConnection, error) {
-	h := &protocol.ConsumerGroupHeader{ConsumerGroup: group}
-	resp, err := a.call(ctx, addr, protocol.RequestGetConsumerConnectionList, h, nil)
+	h := &codec.ConsumerGroupHeader{ConsumerGroup: group}
+	resp, err := a.call(ctx, addr, codec.RequestGetConsumerConnectionList, h, nil)
 	cc, err := decode[protocol.ConsumerConnection](resp, err)
 	return cc, notOnline(err)
 }
@@ -166,8 +167,8 @@ func (a *Admin) ProducerConnection(
 			return nil
 		}
 		asked = true
-		h := &protocol.ProducerGroupHeader{ProducerGroup: group}
-		resp, err := a.call(ctx, addr, protocol.RequestGetProducerConnectionList, h, nil)
+		h := &codec.ProducerGroupHeader{ProducerGroup: group}
+		resp, err := a.call(ctx, addr, codec.RequestGetProducerConnectionList, h, nil)
 		pc, err := decode[protocol.ProducerConnection](resp, err)
 		last = err
 		if err == nil {
@@ -184,16 +185,10 @@ func (a *Admin) ProducerConnection(
 	return &all, last
 }
 
-// Producers returns all producers that are online at a broker, by group.
-func (a *Admin) Producers(ctx context.Context, addr string) (*protocol.ProducerTableInfo, error) {
-	resp, err := a.call(ctx, addr, protocol.RequestGetAllProducerInfo, nil, nil)
-	return decode[protocol.ProducerTableInfo](resp, err)
-}
-
 // TopicsOf returns the topics that a group consumes or has offsets for, at one broker.
 func (a *Admin) TopicsOf(ctx context.Context, addr, group string) ([]string, error) {
-	h := &protocol.GroupHeader{Group: group}
-	return topicNames(a.call(ctx, addr, protocol.RequestQueryTopicsByConsumer, h, nil))
+	h := &codec.GroupHeader{Group: group}
+	return topicNames(a.call(ctx, addr, codec.RequestQueryTopicsByConsumer, h, nil))
 }
 
 // Subscription returns a group's subscription to a topic from a broker; [ErrNotFound] if there is none.
@@ -201,9 +196,9 @@ func (a *Admin) Subscription(
 	ctx context.Context,
 	addr, group, topic string,
 ) (*protocol.SubscriptionData, error) {
-	h := &protocol.QuerySubscriptionHeader{Group: group, Topic: topic}
-	resp, err := a.call(ctx, addr, protocol.RequestQuerySubscriptionByConsumer, h, nil)
-	s, err := decode[protocol.QuerySubscriptionResponseBody](resp, err)
+	h := &codec.QuerySubscriptionHeader{Group: group, Topic: topic}
+	resp, err := a.call(ctx, addr, codec.RequestQuerySubscriptionByConsumer, h, nil)
+	s, err := decode[codec.QuerySubscriptionResponseBody](resp, err)
 	if err != nil {
 		return nil, err
 	}
@@ -269,7 +264,7 @@ func (a *Admin) addUnread(ctx context.Context, group string, all *protocol.Consu
 				return nil
 			}
 			// A broker without the group answers only for a list of topics.
-			h := &protocol.GetConsumeStatsHeader{
+			h := &codec.GetConsumeStatsHeader{
 				ConsumerGroup: group,
 				Topic:         topic,
 				TopicList:     topic,
@@ -294,73 +289,19 @@ func (a *Admin) ConsumeStatsAt(
 	ctx context.Context,
 	addr, group, topic string,
 ) (*protocol.ConsumeStats, error) {
-	h := &protocol.GetConsumeStatsHeader{ConsumerGroup: group, Topic: topic}
+	h := &codec.GetConsumeStatsHeader{ConsumerGroup: group, Topic: topic}
 	return a.consumeStats(ctx, addr, h)
 }
 
 func (a *Admin) consumeStats(
 	ctx context.Context,
 	addr string,
-	h *protocol.GetConsumeStatsHeader,
+	h *codec.GetConsumeStatsHeader,
 ) (*protocol.ConsumeStats, error) {
 	ctx, cancel := boundedBy(ctx, adminLongTimeout)
 	defer cancel()
-	resp, err := a.c.call(ctx, addr, protocol.RequestGetConsumeStats, h, nil)
+	resp, err := a.c.call(ctx, addr, codec.RequestGetConsumeStats, h, nil)
 	return decode[protocol.ConsumeStats](resp, err)
-}
-
-// BrokerConsumeStats returns the offsets of all groups of a broker: of the ordered ones, or of the others.
-func (a *Admin) BrokerConsumeStats(
-	ctx context.Context,
-	addr string,
-	ordered bool,
-) (*protocol.ConsumeStatsList, error) {
-	ctx, cancel := boundedBy(ctx, adminLongTimeout)
-	defer cancel()
-	h := &protocol.GetBrokerConsumeStatsHeader{IsOrder: ordered}
-	resp, err := a.c.call(ctx, addr, protocol.RequestGetBrokerConsumeStats, h, nil)
-	return decode[protocol.ConsumeStatsList](resp, err)
-}
-
-// RunningInfo fetches the state of an online member of a group through a broker. With stacks it includes the stacks
-// of the member's goroutines or threads.
-func (a *Admin) RunningInfo(
-	ctx context.Context,
-	group, clientID string,
-	stacks bool,
-) (*protocol.ConsumerRunningInfo, error) {
-	ctx, cancel := boundedBy(ctx, adminLongTimeout)
-	defer cancel()
-	var info *protocol.ConsumerRunningInfo
-	var last error
-	err := a.eachBrokerOf(ctx, group, func(addr, _ string) error {
-		if info == nil {
-			info, last = a.RunningInfoAt(ctx, addr, group, clientID, stacks)
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	return info, last
-}
-
-// RunningInfoAt is [Admin.RunningInfo] by way of one broker.
-func (a *Admin) RunningInfoAt(
-	ctx context.Context,
-	addr, group, clientID string,
-	stacks bool,
-) (*protocol.ConsumerRunningInfo, error) {
-	ctx, cancel := boundedBy(ctx, adminLongTimeout)
-	defer cancel()
-	h := &protocol.GetConsumerRunningInfoHeader{
-		ConsumerGroup: group,
-		ClientID:      clientID,
-		JstackEnable:  stacks,
-	}
-	resp, err := a.c.call(ctx, addr, protocol.RequestGetConsumerRunningInfo, h, nil)
-	info, err := decode[protocol.ConsumerRunningInfo](resp, err)
-	return info, notOnline(err)
 }
 
 // ConsumeDirectly makes an online member of a group consume the stored message with the given offset id. The request
@@ -376,13 +317,13 @@ func (a *Admin) ConsumeDirectly(
 
 	ctx, cancel := boundedBy(ctx, adminLongTimeout)
 	defer cancel()
-	h := &protocol.ConsumeMessageDirectlyHeader{
+	h := &codec.ConsumeMessageDirectlyHeader{
 		ConsumerGroup: group,
 		ClientID:      clientID,
 		MsgID:         offsetID,
 		Topic:         topic,
 	}
-	resp, err := a.c.call(ctx, addr, protocol.RequestConsumeMessageDirectly, h, nil)
+	resp, err := a.c.call(ctx, addr, codec.RequestConsumeMessageDirectly, h, nil)
 	res, err := decode[protocol.ConsumeMessageDirectlyResult](resp, err)
 	return res, notOnline(err)
 }
@@ -397,13 +338,13 @@ func (a *Admin) ConsumerStatus(
 	defer cancel()
 	out := map[string]map[MessageQueue]int64{}
 	err := a.eachBroker(ctx, topic, func(addr, _ string) error {
-		h := &protocol.GetConsumerStatusHeader{
+		h := &codec.GetConsumerStatusHeader{
 			Topic:      topic,
 			Group:      group,
 			ClientAddr: clientID,
 		}
-		resp, err := a.c.call(ctx, addr, protocol.RequestInvokeBrokerToGetConsumerStatus, h, nil)
-		s, err := decode[protocol.ConsumerStatusBody](resp, err)
+		resp, err := a.c.call(ctx, addr, codec.RequestInvokeBrokerToGetConsumerStatus, h, nil)
+		s, err := decode[codec.ConsumerStatusBody](resp, err)
 		if err != nil {
 			return notOnline(err)
 		}
@@ -433,7 +374,7 @@ func (a *Admin) ResetOffsets(
 	t time.Time,
 	force bool,
 ) (map[MessageQueue]int64, error) {
-	h := &protocol.ResetOffsetHeader{
+	h := &codec.ResetOffsetHeader{
 		Topic:     topic,
 		Group:     group,
 		Timestamp: -1,
@@ -464,7 +405,7 @@ func (a *Admin) ResetQueue(ctx context.Context, group string, q MessageQueue, of
 		return err
 	}
 
-	h := &protocol.ResetOffsetHeader{
+	h := &codec.ResetOffsetHeader{
 		Topic:   q.Topic,
 		Group:   group,
 		IsForce: true,
@@ -499,23 +440,23 @@ func (a *Admin) SetOffset(ctx context.Context, group string, q MessageQueue, off
 	}
 	ctx, cancel := boundedBy(ctx, moveTimeout)
 	defer cancel()
-	h := &protocol.SetOffsetHeader{
+	h := &codec.SetOffsetHeader{
 		UpdateOffsetHeader: *commitHeader(group, q, offset),
 		Reset:              true,
 	}
-	return a.do(ctx, addr, protocol.RequestUpdateConsumerOffset, h, nil)
+	return a.do(ctx, addr, codec.RequestUpdateConsumerOffset, h, nil)
 }
 
 // resetAt sends a reset to one broker, and returns the new offsets of the queues there.
 func (a *Admin) resetAt(
 	ctx context.Context,
 	addr string,
-	h *protocol.ResetOffsetHeader,
+	h *codec.ResetOffsetHeader,
 ) (map[MessageQueue]int64, error) {
 	ctx, cancel := boundedBy(ctx, moveTimeout)
 	defer cancel()
-	resp, err := a.call(ctx, addr, protocol.RequestInvokeBrokerToResetOffset, h, nil)
-	b, err := decode[protocol.ResetOffsetBody](resp, err)
+	resp, err := a.call(ctx, addr, codec.RequestInvokeBrokerToResetOffset, h, nil)
+	b, err := decode[codec.ResetOffsetBody](resp, err)
 	if err != nil {
 		return nil, notOnline(err)
 	}
@@ -604,13 +545,13 @@ func (a *Admin) cloneAt(ctx context.Context, from, to string, q MessageQueue) er
 	}
 	ctx, cancel := boundedBy(ctx, moveTimeout)
 	defer cancel()
-	h := &protocol.CloneGroupOffsetHeader{
+	h := &codec.CloneGroupOffsetHeader{
 		SrcGroup:  from,
 		DestGroup: to,
 		Topic:     q.Topic,
 		Offline:   true,
 	}
-	return a.do(ctx, addr, protocol.RequestCloneGroupOffset, h, nil)
+	return a.do(ctx, addr, codec.RequestCloneGroupOffset, h, nil)
 }
 
 // TrackStatus is the state of a message in a consumer group
@@ -658,7 +599,7 @@ func (a *Admin) track(ctx context.Context, m *MessageExt, group string) (TrackSt
 		return TrackNotOnline, err
 	case err != nil:
 		return TrackUnknownStatus, err
-	case cc.MessageModel == protocol.Broadcasting && cc.ConsumeType != protocol.ConsumeActively:
+	case cc.MessageModel == codec.Broadcasting && cc.ConsumeType != codec.ConsumeActively:
 		return TrackBroadcast, nil
 	}
 
@@ -673,7 +614,7 @@ func (a *Admin) track(ctx context.Context, m *MessageExt, group string) (TrackSt
 	switch {
 	case o.Mode != "":
 		consumed, err = a.isConsumed(ctx, group, q, m.QueueOffset)
-	case cc.ConsumeType == protocol.ConsumeActively:
+	case cc.ConsumeType == codec.ConsumeActively:
 		return TrackPull, nil
 	}
 	if err != nil {
@@ -701,14 +642,14 @@ func (a *Admin) isConsumed(ctx context.Context, group string, q MessageQueue, of
 	if err != nil {
 		return false, err
 	}
-	h := &protocol.MessageStateHeader{
+	h := &codec.MessageStateHeader{
 		ConsumerGroup: group,
 		Topic:         q.Topic,
 		QueueID:       q.QueueID,
 		Offset:        offset,
 	}
-	resp, err := a.call(ctx, addr, protocol.RequestGetMessageState, h, nil)
-	state, err := header[protocol.MessageStateResponse](resp, err)
+	resp, err := a.call(ctx, addr, codec.RequestGetMessageState, h, nil)
+	state, err := header[codec.MessageStateResponse](resp, err)
 	if err != nil {
 		return false, err
 	}

@@ -7,6 +7,7 @@ import (
 
 	"rmq/internal/base/host"
 	"rmq/internal/server/witness"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -17,16 +18,16 @@ const promoteWait = 12 * time.Second
 // result then has that Master. Otherwise, without acceptLoss, it refuses if acknowledged messages may be lost; the error has the
 // number of bytes. After an error the promotion does not happen later, unless the error calls the outcome unknown.
 func (a *Admin) Promote(ctx context.Context, addr string, acceptLoss bool) (*protocol.PromoteResponse, error) {
-	return a.promote(ctx, addr, protocol.PromoteHeader{AcceptLoss: acceptLoss})
+	return a.promote(ctx, addr, codec.PromoteHeader{AcceptLoss: acceptLoss})
 }
 
 // PromoteIncomplete is [Admin.Promote] with acceptLoss, also for a slave that has not had the whole log since it was empty. Its
 // master's log is truncated to match.
 func (a *Admin) PromoteIncomplete(ctx context.Context, addr string) (*protocol.PromoteResponse, error) {
-	return a.promote(ctx, addr, protocol.PromoteHeader{AcceptLoss: true, AcceptIncomplete: true})
+	return a.promote(ctx, addr, codec.PromoteHeader{AcceptLoss: true, AcceptIncomplete: true})
 }
 
-func (a *Admin) promote(ctx context.Context, addr string, h protocol.PromoteHeader) (*protocol.PromoteResponse, error) {
+func (a *Admin) promote(ctx context.Context, addr string, h codec.PromoteHeader) (*protocol.PromoteResponse, error) {
 	r, err := a.promoteOnce(ctx, addr, h)
 	if err != nil || r.Master == "" {
 		return r, err
@@ -47,7 +48,7 @@ func (a *Admin) promote(ctx context.Context, addr string, h protocol.PromoteHead
 	return again, nil
 }
 
-func (a *Admin) promoteOnce(ctx context.Context, addr string, h protocol.PromoteHeader) (*protocol.PromoteResponse, error) {
+func (a *Admin) promoteOnce(ctx context.Context, addr string, h codec.PromoteHeader) (*protocol.PromoteResponse, error) {
 	h.Prepare = true
 	r, err := a.askToLead(ctx, addr, &h, adminTimeout)
 	if err != nil || r.Clock == 0 { // an earlier release has promoted the node
@@ -64,10 +65,10 @@ func (a *Admin) promoteOnce(ctx context.Context, addr string, h protocol.Promote
 	return a.askToLead(ctx, addr, &h, wait*5/4)
 }
 
-func (a *Admin) askToLead(ctx context.Context, addr string, h *protocol.PromoteHeader, wait time.Duration) (*protocol.PromoteResponse, error) {
+func (a *Admin) askToLead(ctx context.Context, addr string, h *codec.PromoteHeader, wait time.Duration) (*protocol.PromoteResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	resp, err := a.c.call(ctx, addr, protocol.RequestPromoteReplica, h, nil)
+	resp, err := a.c.call(ctx, addr, codec.RequestPromoteReplica, h, nil)
 	if resp == nil && !host.IsRefused(err) {
 		return nil, fmt.Errorf("the outcome is unknown, so ask that node with mqadmin haStatus before you start its master: %w", err)
 	}
@@ -75,12 +76,12 @@ func (a *Admin) askToLead(ctx context.Context, addr string, h *protocol.PromoteH
 		return nil, err
 	}
 	r := &protocol.PromoteResponse{}
-	return r, protocol.DecodeExt(resp, r)
+	return r, codec.DecodeExt(resp, r)
 }
 
 // describeSwitchOver completes r with the epoch that the node at addr has begun.
 func (a *Admin) describeSwitchOver(ctx context.Context, addr string, r *protocol.PromoteResponse) error {
-	epochs, err := a.Epochs(ctx, addr)
+	epochs, err := decode[codec.EpochEntryCache](a.call(ctx, addr, codec.RequestGetBrokerEpochCache, nil, nil))
 	if err != nil {
 		return fmt.Errorf("%s has switched over, but: %w", r.Master, err)
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -39,11 +40,11 @@ func TestAdminWithoutMaster(t *testing.T) {
 	require.ErrorIs(t, err, ErrNotFound)
 
 	addr := c.broker("broker-a").addr.String()
-	resp, err := a.Invoke(t.Context(), addr, 9999, nil, nil)
+	resp, err := codec.Invoke(t.Context(), a, addr, 9999, nil, nil)
 	require.NoError(t, err)
 	require.EqualValues(t, protocol.ResponseRequestCodeNotSupported, resp.Code)
-	_, err = a.HAStatus(t.Context(), addr)
-	require.ErrorContains(t, err, "GET_BROKER_HA_STATUS to "+addr)
+	_, err = a.TopicConfigs(t.Context(), addr)
+	require.ErrorContains(t, err, "GET_ALL_TOPIC_CONFIG to "+addr)
 }
 
 // Proves the answers to relayed requests about groups that are not here, and to requests that a client does not know.
@@ -51,7 +52,7 @@ func TestIncomingWithoutConsumer(t *testing.T) {
 	c := newFakeCluster(t, 1, "broker-a")
 	cl := c.client()
 	producer := newProducer(t, cl)
-	req := protocol.NewRequest(protocol.RequestGetConsumerRunningInfo)
+	req := codec.NewRequest(codec.RequestGetConsumerRunningInfo)
 	req.Add("consumerGroup", "nobody")
 	require.EqualValues(t, protocol.ResponseSystemError, cl.runningInfo(t.Context(), req).Code)
 	require.EqualValues(t, protocol.ResponseSystemError, cl.consumeDirectly(t.Context(), req).Code)
@@ -66,6 +67,6 @@ func TestIncomingWithoutConsumer(t *testing.T) {
 	p.reset(t.Context(), "T", map[MessageQueue]int64{q: 3})
 	require.Equal(t, map[MessageQueue]int64{q: 3}, p.offsets("T"))
 	require.Equal(t, sent[3:], poll(t, p, 1))
-	require.Equal(t, protocol.ConsumeActively, p.runningInfo().Properties[protocol.PropConsumeType])
+	require.Equal(t, codec.ConsumeActively, p.runningInfo().Properties[codec.PropConsumeType])
 	require.Equal(t, protocol.CMThrowException, p.consumeDirectly(t.Context(), nil).ConsumeResult)
 }

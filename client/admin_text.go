@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // parseProperties reads the text in which brokers and name servers show their configuration: one name=value on each
@@ -35,7 +35,7 @@ func formatProperties(values map[string]string) []byte {
 }
 
 // topicCounts reads the number in an ext field of each answer. It leaves out answers without one.
-func topicCounts(answers map[string]*protocol.Command, field string) map[string]int {
+func topicCounts(answers map[string]*codec.Command, field string) map[string]int {
 	out := map[string]int{}
 	for addr, resp := range answers {
 		n, err := strconv.Atoi(resp.GetString(field))

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -23,7 +24,7 @@ func (a *Admin) CreateTopic(
 	cfg *protocol.TopicConfig,
 	attributes string,
 ) error {
-	h := &protocol.CreateTopicHeader{
+	h := &codec.CreateTopicHeader{
 		Topic:           cfg.TopicName,
 		DefaultTopic:    defaultTopic,
 		ReadQueueNums:   cfg.ReadQueueNums,
@@ -34,15 +35,15 @@ func (a *Admin) CreateTopic(
 		Order:           cfg.Order,
 		Attributes:      attributes,
 	}
-	return a.do(ctx, addr, protocol.RequestUpdateAndCreateTopic, h, nil)
+	return a.do(ctx, addr, codec.RequestUpdateAndCreateTopic, h, nil)
 }
 
 // CreateTopics makes or changes several topics at a broker with one request (5.x).
 func (a *Admin) CreateTopics(ctx context.Context, addr string, cfgs []*protocol.TopicConfig) error {
 	ctx, cancel := boundedBy(ctx, listTimeout(len(cfgs)))
 	defer cancel()
-	body := protocol.EncodeBody(protocol.TopicConfigList{TopicConfigList: cfgs})
-	return a.do(ctx, addr, protocol.RequestUpdateAndCreateTopicList, nil, body)
+	body := codec.EncodeBody(codec.TopicConfigList{TopicConfigList: cfgs})
+	return a.do(ctx, addr, codec.RequestUpdateAndCreateTopicList, nil, body)
 }
 
 // listTimeout returns the time limit for a request with a list of n topics or groups.
@@ -53,9 +54,9 @@ func listTimeout(n int) time.Duration {
 // Topic returns a broker's configuration of a topic, or [ErrNotFound]. Brokers before 5.0 cannot return a single
 // topic, so Topic reads all of theirs.
 func (a *Admin) Topic(ctx context.Context, addr, topic string) (*protocol.TopicConfig, error) {
-	h := &protocol.GetTopicConfigHeader{Topic: topic}
-	resp, err := a.call(ctx, addr, protocol.RequestGetTopicConfig, h, nil)
-	t, err := decode[protocol.TopicConfigAndMapping](resp, err)
+	h := &codec.GetTopicConfigHeader{Topic: topic}
+	resp, err := a.call(ctx, addr, codec.RequestGetTopicConfig, h, nil)
+	t, err := decode[codec.TopicConfigAndMapping](resp, err)
 	switch {
 	case hasCode(err, protocol.ResponseRequestCodeNotSupported):
 		all, err := a.TopicConfigs(ctx, addr)
@@ -79,7 +80,7 @@ func oneOf[T any](table map[string]*T, name string) (*T, error) {
 
 // TopicConfigs returns all topics of a broker.
 func (a *Admin) TopicConfigs(ctx context.Context, addr string) (*protocol.TopicConfigWrapper, error) {
-	resp, err := a.call(ctx, addr, protocol.RequestGetAllTopicConfig, nil, nil)
+	resp, err := a.call(ctx, addr, codec.RequestGetAllTopicConfig, nil, nil)
 	all, err := decode[protocol.TopicConfigWrapper](resp, err)
 	if !hasCode(err, protocol.ResponseSystemError) {
 		return all, err
@@ -90,15 +91,15 @@ func (a *Admin) TopicConfigs(ctx context.Context, addr string) (*protocol.TopicC
 		TopicConfigTable: map[string]*protocol.TopicConfig{},
 	}
 	err = a.inParts(err, func(from, most *int32) (*int32, error) {
-		req := &protocol.GetAllTopicConfigHeader{TopicSeq: from, MaxTopicNum: most}
-		resp, err := a.call(ctx, addr, protocol.RequestGetAllTopicConfig, req, nil)
+		req := &codec.GetAllTopicConfigHeader{TopicSeq: from, MaxTopicNum: most}
+		resp, err := a.call(ctx, addr, codec.RequestGetAllTopicConfig, req, nil)
 		part, err := decode[protocol.TopicConfigWrapper](resp, err)
 		if err != nil {
 			return nil, err
 		}
 		all.DataVersion = part.DataVersion
 		maps.Copy(all.TopicConfigTable, part.TopicConfigTable)
-		h, err := header[protocol.GetAllTopicConfigResponse](resp, nil)
+		h, err := header[codec.GetAllTopicConfigResponse](resp, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -131,18 +132,18 @@ func (a *Admin) inParts(refused error, ask func(from, most *int32) (size *int32,
 
 // Topics returns the names of all topics that have a route, sorted.
 func (a *Admin) Topics(ctx context.Context) ([]string, error) {
-	return topicNames(a.askServers(ctx, protocol.RequestGetAllTopicListFromNameServer, nil))
+	return topicNames(a.askServers(ctx, codec.RequestGetAllTopicListFromNameServer, nil))
 }
 
 // TopicsByCluster returns the names of the topics at the brokers of a cluster, sorted.
 func (a *Admin) TopicsByCluster(ctx context.Context, cluster string) ([]string, error) {
-	h := &protocol.GetTopicsByClusterHeader{Cluster: cluster}
-	return topicNames(a.askServers(ctx, protocol.RequestGetTopicsByCluster, h))
+	h := &codec.GetTopicsByClusterHeader{Cluster: cluster}
+	return topicNames(a.askServers(ctx, codec.RequestGetTopicsByCluster, h))
 }
 
 // topicNames decodes a list of topics and sorts it. It takes both results of a call, and passes an error on.
-func topicNames(resp *protocol.Command, err error) ([]string, error) {
-	l, err := decode[protocol.TopicList](resp, err)
+func topicNames(resp *codec.Command, err error) ([]string, error) {
+	l, err := decode[codec.TopicList](resp, err)
 	if err != nil {
 		return nil, err
 	}
@@ -152,15 +153,15 @@ func topicNames(resp *protocol.Command, err error) ([]string, error) {
 
 // SystemTopics returns the topics that the cluster made for itself, sorted.
 func (a *Admin) SystemTopics(ctx context.Context) ([]string, error) {
-	resp, err := a.askServers(ctx, protocol.RequestGetSystemTopicListFromNS, nil)
-	l, err := decode[protocol.TopicList](resp, err)
+	resp, err := a.askServers(ctx, codec.RequestGetSystemTopicListFromNS, nil)
+	l, err := decode[codec.TopicList](resp, err)
 	if err != nil {
 		return nil, err
 	}
 
 	// The name server lists only the names of clusters and brokers. It names a broker that can list the others.
 	if l.BrokerAddr != "" {
-		resp, err := a.call(ctx, l.BrokerAddr, protocol.RequestGetSystemTopicListFromBroker, nil, nil)
+		resp, err := a.call(ctx, l.BrokerAddr, codec.RequestGetSystemTopicListFromBroker, nil, nil)
 		more, err := topicNames(resp, err)
 		if err != nil {
 			return nil, err
@@ -177,14 +178,14 @@ func (a *Admin) SystemTopics(ctx context.Context) ([]string, error) {
 
 // DeleteTopicAt removes a topic from one broker. Its route stays at the name servers.
 func (a *Admin) DeleteTopicAt(ctx context.Context, addr, topic string) error {
-	h := &protocol.TopicHeader{Topic: topic}
-	return a.do(ctx, addr, protocol.RequestDeleteTopicInBroker, h, nil)
+	h := &codec.TopicHeader{Topic: topic}
+	return a.do(ctx, addr, codec.RequestDeleteTopicInBroker, h, nil)
 }
 
 // DeleteTopicRoute removes a topic from every name server; with a cluster only for that cluster's brokers.
 func (a *Admin) DeleteTopicRoute(ctx context.Context, topic, cluster string) error {
-	h := &protocol.DeleteTopicInNameServerHeader{Topic: topic, ClusterName: cluster}
-	_, err := a.tellServers(ctx, protocol.RequestDeleteTopicInNameServer, h, nil)
+	h := &codec.DeleteTopicInNameServerHeader{Topic: topic, ClusterName: cluster}
+	_, err := a.tellServers(ctx, codec.RequestDeleteTopicInNameServer, h, nil)
 	return err
 }
 
@@ -254,11 +255,11 @@ func (a *Admin) DeleteTopicFrom(ctx context.Context, addr, topic string) error {
 		Cluster string `ext:"clusterName"`
 		Broker  string `ext:"brokerName"`
 	}{topic, from.Cluster, from.BrokerName}
-	_, err = a.tellServers(ctx, protocol.RequestDeleteTopicInNameServer, &one, nil)
+	_, err = a.tellServers(ctx, codec.RequestDeleteTopicInNameServer, &one, nil)
 	if len(rest.QueueDatas) > 0 {
-		h := &protocol.TopicHeader{Topic: topic}
-		body := protocol.EncodeBody(&rest)
-		_, registerErr := a.tellServers(ctx, protocol.RequestRegisterTopicInNameServer, h, body)
+		h := &codec.TopicHeader{Topic: topic}
+		body := codec.EncodeBody(&rest)
+		_, registerErr := a.tellServers(ctx, codec.RequestRegisterTopicInNameServer, h, body)
 		err = errors.Join(err, registerErr)
 	}
 	return errors.Join(err, a.leaveOrder(ctx, topic, from.BrokerName))
@@ -286,17 +287,17 @@ func (a *Admin) leaveOrder(ctx context.Context, topic, brokerName string) error 
 
 // TopicStats returns the offsets of all queues of a topic, at all brokers that have it.
 func (a *Admin) TopicStats(ctx context.Context, topic string) (*protocol.TopicStatsTable, error) {
-	return a.topicStats(ctx, &protocol.TopicStatsHeader{Topic: topic})
+	return a.topicStats(ctx, &codec.TopicStatsHeader{Topic: topic})
 }
 
 // TopicStorage is [Admin.TopicStats] with the size of the topic, and the shortest retention of its brokers. Apache's
 // brokers report neither.
 func (a *Admin) TopicStorage(ctx context.Context, topic string) (*protocol.TopicStatsTable, error) {
-	return a.topicStats(ctx, &protocol.TopicStatsHeader{Topic: topic, Storage: true})
+	return a.topicStats(ctx, &codec.TopicStatsHeader{Topic: topic, Storage: true})
 }
 
 // topicStats adds up the answers of all brokers that have a topic.
-func (a *Admin) topicStats(ctx context.Context, h *protocol.TopicStatsHeader) (*protocol.TopicStatsTable, error) {
+func (a *Admin) topicStats(ctx context.Context, h *codec.TopicStatsHeader) (*protocol.TopicStatsTable, error) {
 	all := &protocol.TopicStatsTable{
 		OffsetTable: map[MessageQueue]protocol.TopicOffset{},
 	}
@@ -318,15 +319,15 @@ func (a *Admin) topicStats(ctx context.Context, h *protocol.TopicStatsHeader) (*
 
 // TopicStatsAt returns the offsets of the queues of a topic at one broker.
 func (a *Admin) TopicStatsAt(ctx context.Context, addr, topic string) (*protocol.TopicStatsTable, error) {
-	return a.topicStatsAt(ctx, addr, &protocol.TopicStatsHeader{Topic: topic})
+	return a.topicStatsAt(ctx, addr, &codec.TopicStatsHeader{Topic: topic})
 }
 
 func (a *Admin) topicStatsAt(
 	ctx context.Context,
 	addr string,
-	h *protocol.TopicStatsHeader,
+	h *codec.TopicStatsHeader,
 ) (*protocol.TopicStatsTable, error) {
-	resp, err := a.call(ctx, addr, protocol.RequestGetTopicStatsInfo, h, nil)
+	resp, err := a.call(ctx, addr, codec.RequestGetTopicStatsInfo, h, nil)
 	s, err := decode[protocol.TopicStatsTable](resp, err)
 	return s, notFound(err)
 }
@@ -345,9 +346,9 @@ func (a *Admin) GroupsOf(ctx context.Context, topic string) ([]string, error) {
 
 // GroupsAt is [Admin.GroupsOf] at one broker.
 func (a *Admin) GroupsAt(ctx context.Context, addr, topic string) ([]string, error) {
-	h := &protocol.TopicHeader{Topic: topic}
-	resp, err := a.call(ctx, addr, protocol.RequestQueryTopicConsumeByWho, h, nil)
-	l, err := decode[protocol.GroupList](resp, err)
+	h := &codec.TopicHeader{Topic: topic}
+	resp, err := a.call(ctx, addr, codec.RequestQueryTopicConsumeByWho, h, nil)
+	l, err := decode[codec.GroupList](resp, err)
 	if err != nil {
 		return nil, err
 	}
@@ -360,9 +361,9 @@ func (a *Admin) GroupsAt(ctx context.Context, addr, topic string) ([]string, err
 func (a *Admin) TimeSpans(ctx context.Context, topic, group string) ([]protocol.QueueTimeSpan, error) {
 	var out []protocol.QueueTimeSpan
 	err := a.eachBroker(ctx, topic, func(addr, _ string) error {
-		h := &protocol.QueryConsumeTimeSpanHeader{Topic: topic, Group: group}
-		resp, err := a.call(ctx, addr, protocol.RequestQueryConsumeTimeSpan, h, nil)
-		s, err := decode[protocol.ConsumeTimeSpanBody](resp, err)
+		h := &codec.QueryConsumeTimeSpanHeader{Topic: topic, Group: group}
+		resp, err := a.call(ctx, addr, codec.RequestQueryConsumeTimeSpan, h, nil)
+		s, err := decode[codec.ConsumeTimeSpanBody](resp, err)
 		if err != nil {
 			return err
 		}
@@ -370,30 +371,6 @@ func (a *Admin) TimeSpans(ctx context.Context, topic, group string) ([]protocol.
 		return nil
 	})
 	return out, err
-}
-
-// ConsumeQueue returns count entries of a queue at a broker from index on. With a group, each entry also shows
-// whether it matches the group's subscription.
-func (a *Admin) ConsumeQueue(
-	ctx context.Context,
-	addr, topic string,
-	queueID int32,
-	index int64,
-	count int32,
-	group string,
-) (*protocol.QueryConsumeQueueBody, error) {
-	h := &protocol.QueryConsumeQueueHeader{
-		Topic:         topic,
-		QueueID:       queueID,
-		Index:         index,
-		Count:         count,
-		ConsumerGroup: group,
-	}
-	resp, err := a.call(ctx, addr, protocol.RequestQueryConsumeQueue, h, nil)
-	if err == nil && len(resp.Body) == 0 {
-		return nil, fmt.Errorf("queue %s/%d at index %d: %w: %s", topic, queueID, index, ErrNotFound, resp.Remark)
-	}
-	return decode[protocol.QueryConsumeQueueBody](resp, err)
 }
 
 // MessageByUniqueKey finds a message by the unique key that its producer gave it. If there are copies, it returns the
@@ -412,7 +389,7 @@ func (a *Admin) MessagesByUniqueKey(ctx context.Context, topic, key string) ([]*
 	if t, err := UniqueKeyTime(key, time.Now()); err == nil {
 		begin = t.Add(-time.Second)
 	}
-	h := &protocol.QueryMessageHeader{
+	h := &codec.QueryMessageHeader{
 		Topic:          topic,
 		Key:            key,
 		MaxNum:         uniqueKeyCopies,
@@ -436,7 +413,7 @@ func (a *Admin) MessagesByKey(
 	limit int,
 	begin, end time.Time,
 ) ([]*MessageExt, error) {
-	h := &protocol.QueryMessageHeader{
+	h := &codec.QueryMessageHeader{
 		Topic:          topic,
 		Key:            key,
 		MaxNum:         int32(limit),
@@ -458,7 +435,7 @@ func (a *Admin) MessagesByKey(
 // query sends h to every broker of the topic. Brokers match keys by hash, so keep makes the final choice.
 func (a *Admin) query(
 	ctx context.Context,
-	h *protocol.QueryMessageHeader,
+	h *codec.QueryMessageHeader,
 	keep func(*MessageExt) bool,
 ) ([]*MessageExt, error) {
 	ctx, cancel := boundedBy(ctx, adminLongTimeout)
@@ -467,8 +444,8 @@ func (a *Admin) query(
 	var found []*MessageExt
 	var limits string
 	err := a.eachBroker(ctx, h.Topic, func(addr, brokerName string) error {
-		resp, err := a.c.call(ctx, addr, protocol.RequestQueryMessage, h, nil)
-		if r, ok := errors.AsType[*protocol.RemoteError](err); ok && strings.HasPrefix(r.Remark, protocol.RemarkNotSearched) {
+		resp, err := a.c.call(ctx, addr, codec.RequestQueryMessage, h, nil)
+		if r, ok := errors.AsType[*protocol.RemoteError](err); ok && strings.HasPrefix(r.Remark, codec.RemarkNotSearched) {
 			limits += "; " + brokerName + ": " + r.Remark
 		}
 		if hasCode(err, protocol.ResponseQueryNotFound) {
@@ -532,7 +509,7 @@ func (a *Admin) SendRecord(ctx context.Context, q MessageQueue, r *message.Recor
 		properties = message.AppendProperty(properties, message.PropTimerDeliverMs, strconv.FormatInt(due, 10))
 	}
 
-	h := &protocol.SendHeader{
+	h := &codec.SendHeader{
 		ProducerGroup:         []byte(innerGroup),
 		Topic:                 []byte(q.Topic),
 		DefaultTopic:          []byte(defaultTopic),

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -23,19 +24,19 @@ func (*eager) Opened(*remoting.Conn)        {}
 func (*eager) Drained(*remoting.Conn)       {}
 func (*eager) Closed(*remoting.Conn, error) {}
 
-func (e *eager) Serve(conn *remoting.Conn, req *protocol.Command) {
-	switch protocol.RequestCode(req.Code) {
-	case protocol.RequestSendMessageV2:
-		h := protocol.SendResponse{MsgID: []byte("7F00000100002A9F0000000000000000")}
-		conn.End(protocol.AppendSendResponse(conn.Begin(), req.Opaque, req.Serialize, protocol.ResponseSuccess, "", &h))
-	case protocol.RequestSendBatchMessage:
+func (e *eager) Serve(conn *remoting.Conn, req *codec.Command) {
+	switch codec.RequestCode(req.Code) {
+	case codec.RequestSendMessageV2:
+		h := codec.SendResponse{MsgID: []byte("7F00000100002A9F0000000000000000")}
+		conn.End(codec.AppendSendResponse(conn.Begin(), req.Opaque, req.Serialize, protocol.ResponseSuccess, "", &h))
+	case codec.RequestSendBatchMessage:
 		ids := []byte("7F00000100002A9F0000000000000000")
 		for n := int(binary.BigEndian.Uint32(req.Body)); n < len(req.Body); n += int(binary.BigEndian.Uint32(req.Body[n:])) {
 			ids = append(ids, ",7F00000100002A9F0000000000000000"...)
 		}
-		h := protocol.SendResponse{MsgID: ids}
-		conn.End(protocol.AppendSendResponse(conn.Begin(), req.Opaque, req.Serialize, protocol.ResponseSuccess, "", &h))
-	case protocol.RequestGetRouteInfoByTopic:
+		h := codec.SendResponse{MsgID: ids}
+		conn.End(codec.AppendSendResponse(conn.Begin(), req.Opaque, req.Serialize, protocol.ResponseSuccess, "", &h))
+	case codec.RequestGetRouteInfoByTopic:
 		conn.Reply(req, replyBody(req, protocol.TopicRouteData{
 			BrokerDatas: []protocol.BrokerData{{BrokerName: "b", BrokerAddrs: map[int64]string{0: e.addr}}},
 			QueueDatas:  []protocol.QueueData{{BrokerName: "b", WriteQueueNums: 8, ReadQueueNums: 8, Perm: 6}},

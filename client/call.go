@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rmq/internal/base/run"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -14,18 +15,18 @@ import (
 const maxLeaderHints = 2
 
 // newRequest builds a request from a header struct of [protocol] (nil for none) and a body.
-func (c *Client) newRequest(code protocol.RequestCode, header any, body []byte) *protocol.Command {
-	req := protocol.NewRequest(code)
+func (c *Client) newRequest(code codec.RequestCode, header any, body []byte) *codec.Command {
+	req := codec.NewRequest(code)
 	req.Serialize = c.opt.Serialize
 	if header != nil {
-		protocol.EncodeExt(req, header)
+		codec.EncodeExt(req, header)
 	}
 	req.Body = body
 	return req
 }
 
 // invoke sends req and returns the answer, whatever its code. Only the connection causes errors.
-func (c *Client) invoke(ctx context.Context, addr string, req *protocol.Command) (*protocol.Command, error) {
+func (c *Client) invoke(ctx context.Context, addr string, req *codec.Command) (*codec.Command, error) {
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
 	l := c.link(addr)
@@ -36,7 +37,7 @@ func (c *Client) invoke(ctx context.Context, addr string, req *protocol.Command)
 		if errors.Is(err, context.DeadlineExceeded) && time.Since(began) >= c.patience() && l.received() == received {
 			c.suspect(l)
 		}
-		return nil, fmt.Errorf("%s to %s: %w", protocol.RequestCode(req.Code), addr, err)
+		return nil, fmt.Errorf("%s to %s: %w", codec.RequestCode(req.Code), addr, err)
 	}
 	l.silent.Store(false)
 	return resp, nil
@@ -48,12 +49,12 @@ type relay interface {
 	Relay(
 		ctx context.Context,
 		addr string,
-		req *protocol.Command,
-		direct func(context.Context, string, *protocol.Command) (*protocol.Command, error),
-	) (*protocol.Command, error)
+		req *codec.Command,
+		direct func(context.Context, string, *codec.Command) (*codec.Command, error),
+	) (*codec.Command, error)
 }
 
-func (c *Client) relayed(ctx context.Context, addr string, req *protocol.Command) (*protocol.Command, error) {
+func (c *Client) relayed(ctx context.Context, addr string, req *codec.Command) (*codec.Command, error) {
 	if r, ok := c.opt.Dialer.(relay); ok {
 		return r.Relay(ctx, addr, req, c.rpc.Call)
 	}
@@ -65,10 +66,10 @@ func (c *Client) relayed(ctx context.Context, addr string, req *protocol.Command
 func (c *Client) call(
 	ctx context.Context,
 	addr string,
-	code protocol.RequestCode,
+	code codec.RequestCode,
 	header any,
 	body []byte,
-) (*protocol.Command, error) {
+) (*codec.Command, error) {
 	req := c.newRequest(code, header, body)
 	resp, err := c.invoke(ctx, addr, req)
 	if err != nil {
@@ -84,10 +85,10 @@ func (c *Client) call(
 func (c *Client) callMaster(
 	ctx context.Context,
 	brokerName string,
-	code protocol.RequestCode,
+	code codec.RequestCode,
 	header any,
 	body []byte,
-) (*protocol.Command, error) {
+) (*codec.Command, error) {
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
 	for hint := 0; ; hint++ {
@@ -104,11 +105,11 @@ func (c *Client) callMaster(
 
 // followHint reports whether resp names another leader of the broker group than the one at addr. The client then
 // uses that leader as the master until the next change of the route.
-func (c *Client) followHint(brokerName, addr string, resp *protocol.Command) bool {
+func (c *Client) followHint(brokerName, addr string, resp *codec.Command) bool {
 	if resp == nil || resp.Code != int32(protocol.ResponseServiceNotAvailable) {
 		return false
 	}
-	leader := c.reachable(brokerName, resp.GetString(protocol.ExtLeaderAddr))
+	leader := c.reachable(brokerName, resp.GetString(codec.ExtLeaderAddr))
 	if leader == "" || leader == addr {
 		return false
 	}
@@ -131,24 +132,24 @@ func boundedBy(ctx context.Context, d time.Duration) (context.Context, context.C
 }
 
 // decode decodes the body of an answer. It takes both results of a call, and passes an error on.
-func decode[T any](resp *protocol.Command, err error) (*T, error) {
+func decode[T any](resp *codec.Command, err error) (*T, error) {
 	if err != nil {
 		return nil, err
 	}
 	v := new(T)
-	if err := protocol.DecodeBody(resp.Body, v); err != nil {
+	if err := codec.DecodeBody(resp.Body, v); err != nil {
 		return nil, fmt.Errorf("response of %d bytes: %w", len(resp.Body), err)
 	}
 	return v, nil
 }
 
 // header decodes the ext fields of an answer.
-func header[T any](resp *protocol.Command, err error) (*T, error) {
+func header[T any](resp *codec.Command, err error) (*T, error) {
 	if err != nil {
 		return nil, err
 	}
 	v := new(T)
-	if err := protocol.DecodeExt(resp, v); err != nil {
+	if err := codec.DecodeExt(resp, v); err != nil {
 		return nil, fmt.Errorf("response: %w", err)
 	}
 	return v, nil

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"rmq/internal/base/run"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -59,13 +60,13 @@ type consumer interface {
 	// topics returns the topics whose routes the consumer needs.
 	topics() []string
 	// heartbeat returns the consumer's part of a heartbeat.
-	heartbeat() protocol.ConsumerData
+	heartbeat() codec.ConsumerData
 	// rebalanceSoon makes the consumer compute its share of the queues again.
 	rebalanceSoon()
 	// reset, offsets, runningInfo and consumeDirectly serve the requests that brokers relay from operators.
 	reset(ctx context.Context, topic string, offsets map[MessageQueue]int64)
 	offsets(topic string) map[MessageQueue]int64
-	runningInfo() *protocol.ConsumerRunningInfo
+	runningInfo() *codec.ConsumerRunningInfo
 	consumeDirectly(ctx context.Context, m *MessageExt) *protocol.ConsumeMessageDirectlyResult
 	// stop is the first half of Close: it waits for the application's code. leave does the rest, on any goroutine.
 	stop(ctx context.Context) (leave func() error)

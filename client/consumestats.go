@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // consumeStats counts what a consumer does per topic, over the last minute or so
@@ -90,14 +90,14 @@ func (s *consumeStats) consumed(topic string, messages int, took time.Duration, 
 }
 
 // table returns the rates for GET_CONSUMER_RUNNING_INFO.
-func (s *consumeStats) table(now time.Time) map[string]protocol.ConsumeStatus {
+func (s *consumeStats) table(now time.Time) map[string]codec.ConsumeStatus {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	out := map[string]protocol.ConsumeStatus{}
+	out := map[string]codec.ConsumeStatus{}
 	for topic, t := range s.topics {
 		t.turn(now)
 		window := max(statsWindow+now.Sub(t.since), time.Second).Seconds()
-		out[topic] = protocol.ConsumeStatus{
+		out[topic] = codec.ConsumeStatus{
 			PullRT:            average(t.last.pullTime+t.now.pullTime, t.last.pulls+t.now.pulls),
 			PullTPS:           float64(t.last.pulled+t.now.pulled) / window,
 			ConsumeRT:         average(t.last.callTime+t.now.callTime, t.last.calls+t.now.calls),

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -18,7 +19,7 @@ func (a *Admin) ConsumeAgain(ctx context.Context, group string, m *MessageExt) e
 	ctx, cancel := boundedBy(ctx, adminTimeout)
 	defer cancel()
 	const soon = 1 // the first delay level
-	h := &protocol.SendBackHeader{
+	h := &codec.SendBackHeader{
 		Group:             group,
 		Offset:            m.CommitLogOffset,
 		DelayLevel:        soon,
@@ -26,7 +27,7 @@ func (a *Admin) ConsumeAgain(ctx context.Context, group string, m *MessageExt) e
 		OriginTopic:       m.Topic,
 		MaxReconsumeTimes: ptr(int32(m.ReconsumeTimes + 1)),
 	}
-	_, err := a.callHolder(ctx, m, protocol.RequestConsumerSendMsgBack, h)
+	_, err := a.callHolder(ctx, m, codec.RequestConsumerSendMsgBack, h)
 	if hasCode(err, protocol.ResponseNoMessage) {
 		return fmt.Errorf("%w: %w", ErrNotFound, err)
 	}
@@ -43,7 +44,7 @@ func (a *Admin) Resent(ctx context.Context, group string, letter *MessageExt) (b
 	defer cancel()
 
 	key := letter.UniqueKey()
-	h := &protocol.QueryMessageHeader{
+	h := &codec.QueryMessageHeader{
 		Topic:          message.TopicSchedule,
 		Key:            key,
 		MaxNum:         uniqueKeyCopies,
@@ -51,7 +52,7 @@ func (a *Admin) Resent(ctx context.Context, group string, letter *MessageExt) (b
 		BeginTimestamp: letter.StoreTime.Add(-time.Second).UnixMilli(),
 		EndTimestamp:   1<<63 - 1,
 	}
-	resp, err := a.callHolder(ctx, letter, protocol.RequestQueryMessage, h)
+	resp, err := a.callHolder(ctx, letter, codec.RequestQueryMessage, h)
 	if hasCode(err, protocol.ResponseQueryNotFound) {
 		return false, nil
 	}
@@ -77,9 +78,9 @@ func (a *Admin) Resent(ctx context.Context, group string, letter *MessageExt) (b
 func (a *Admin) callHolder(
 	ctx context.Context,
 	m *MessageExt,
-	code protocol.RequestCode,
+	code codec.RequestCode,
 	header any,
-) (*protocol.Command, error) {
+) (*codec.Command, error) {
 	if a.c.routes.master(m.Queue.BrokerName) == "" { // the client may not have used the topic yet
 		if _, err := a.c.refreshRoute(ctx, m.Topic); err != nil {
 			return nil, err

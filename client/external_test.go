@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -14,8 +15,8 @@ import (
 func TestExternalHints(t *testing.T) {
 	c, _, _, other := twoNodes(t, "leader")
 	middle := newFakeCluster(t, 1, "broker-a").broker("broker-a")
-	middle.setIntercept(func(req *protocol.Command) *protocol.Command {
-		return replyBody(req, protocol.KVTable{Table: map[string]string{"replicationRole": "follower", "replicationLeaderAddr": "127.0.0.3:2"}})
+	middle.setIntercept(func(req *codec.Command) *codec.Command {
+		return replyBody(req, codec.KVTable{Table: map[string]string{"replicationRole": "follower", "replicationLeaderAddr": "127.0.0.3:2"}})
 	})
 	cl := c.client(func(o *Options) { o.RouteInterval = time.Hour })
 	_, err := newProducer(t, cl).Send(t.Context(), text("T", "x"))

@@ -16,6 +16,7 @@ import (
 
 	"rmq/internal/base/run"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -56,14 +57,14 @@ type fakeBroker struct {
 	makers  map[string]map[*remoting.Conn]string // producer group
 	locks   map[string]map[MessageQueue]lockOwner
 	timers  []*time.Timer
-	seen    map[protocol.RequestCode]int
+	seen    map[codec.RequestCode]int
 	// intercept answers in place of the broker; nil goes on, a response with code -1 never answers.
-	intercept func(req *protocol.Command) *protocol.Command
+	intercept func(req *codec.Command) *codec.Command
 }
 
 type member struct {
 	id   string
-	data protocol.ConsumerData
+	data codec.ConsumerData
 }
 
 type lockOwner struct {
@@ -119,7 +120,7 @@ func (c *fakeCluster) start(name string) *fakeBroker {
 	b := &fakeBroker{
 		c: c, name: name, arrived: make(chan struct{}), queues: map[MessageQueue][]int{}, topics: map[string]*protocol.TopicConfig{}, groups: map[string]*protocol.SubscriptionGroupConfig{},
 		offsets: map[string]map[MessageQueue]int64{}, members: map[string]map[*remoting.Conn]member{}, makers: map[string]map[*remoting.Conn]string{},
-		locks: map[string]map[MessageQueue]lockOwner{}, seen: map[protocol.RequestCode]int{},
+		locks: map[string]map[MessageQueue]lockOwner{}, seen: map[codec.RequestCode]int{},
 	}
 	b.topics[defaultTopic] = protocol.NewTopicConfig(defaultTopic, 8)
 	b.topics[defaultTopic].Perm = 7
@@ -201,41 +202,41 @@ func (*fakeNameServer) Opened(*remoting.Conn)        {}
 func (*fakeNameServer) Drained(*remoting.Conn)       {}
 func (*fakeNameServer) Closed(*remoting.Conn, error) {}
 
-func (n *fakeNameServer) Serve(conn *remoting.Conn, req *protocol.Command) {
+func (n *fakeNameServer) Serve(conn *remoting.Conn, req *codec.Command) {
 	c := (*fakeCluster)(n)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	resp := protocol.NewResponse(req, protocol.ResponseSuccess, "")
+	resp := codec.NewResponse(req, protocol.ResponseSuccess, "")
 	key := req.GetString("namespace") + "/" + req.GetString("key")
-	switch protocol.RequestCode(req.Code) {
-	case protocol.RequestGetRouteInfoByTopic:
+	switch codec.RequestCode(req.Code) {
+	case codec.RequestGetRouteInfoByTopic:
 		c.lookUps[req.GetString("topic")]++
 		r := c.route(req.GetString("topic"))
 		if len(r.QueueDatas) == 0 {
-			resp = protocol.NewResponse(req, protocol.ResponseTopicNotExist, "No topic route info in name server for the topic")
+			resp = codec.NewResponse(req, protocol.ResponseTopicNotExist, "No topic route info in name server for the topic")
 			break
 		}
-		resp.Body = protocol.EncodeBody(r)
-	case protocol.RequestGetBrokerClusterInfo:
+		resp.Body = codec.EncodeBody(r)
+	case codec.RequestGetBrokerClusterInfo:
 		info := protocol.ClusterInfo{BrokerAddrTable: map[string]protocol.BrokerData{}, ClusterAddrTable: map[string][]string{"DefaultCluster": slices.Sorted(maps.Keys(c.brokers))}}
 		for _, b := range c.brokers {
 			info.BrokerAddrTable[b.name] = b.data()
 		}
-		resp.Body = protocol.EncodeBody(info)
-	case protocol.RequestPutKVConfig:
+		resp.Body = codec.EncodeBody(info)
+	case codec.RequestPutKVConfig:
 		c.kv[key] = req.GetString("value")
-	case protocol.RequestDeleteKVConfig:
+	case codec.RequestDeleteKVConfig:
 		delete(c.kv, key)
-	case protocol.RequestGetKVConfig:
+	case codec.RequestGetKVConfig:
 		v, ok := c.kv[key]
 		if !ok {
-			resp = protocol.NewResponse(req, protocol.ResponseQueryNotFound, "no such key")
+			resp = codec.NewResponse(req, protocol.ResponseQueryNotFound, "no such key")
 			break
 		}
 		resp.Add("value", v)
-	case protocol.RequestDeleteTopicInNameServer:
+	case codec.RequestDeleteTopicInNameServer:
 	default:
-		resp = protocol.NewResponse(req, protocol.ResponseRequestCodeNotSupported, "")
+		resp = codec.NewResponse(req, protocol.ResponseRequestCodeNotSupported, "")
 	}
 	conn.Reply(req, resp)
 }
@@ -282,9 +283,9 @@ func (b *fakeBroker) Closed(conn *remoting.Conn, _ error) {
 	}
 }
 
-func (b *fakeBroker) Serve(conn *remoting.Conn, req *protocol.Command) {
+func (b *fakeBroker) Serve(conn *remoting.Conn, req *codec.Command) {
 	b.mu.Lock()
-	code := protocol.RequestCode(req.Code)
+	code := codec.RequestCode(req.Code)
 	b.seen[code]++
 	intercept := b.intercept
 	b.mu.Unlock()
@@ -297,9 +298,9 @@ func (b *fakeBroker) Serve(conn *remoting.Conn, req *protocol.Command) {
 		}
 	}
 	switch code {
-	case protocol.RequestPullMessage:
+	case codec.RequestPullMessage:
 		req = req.Clone()
-		if number(req, "sysFlag")&protocol.PullCommitOffset != 0 {
+		if number(req, "sysFlag")&codec.PullCommitOffset != 0 {
 			b.mu.Lock()
 			b.commit(req.GetString("consumerGroup"), b.queueOf(req), number(req, "commitOffset"))
 			b.mu.Unlock()
@@ -315,52 +316,52 @@ func (b *fakeBroker) Serve(conn *remoting.Conn, req *protocol.Command) {
 	conn.Reply(req, b.serve(conn, code, req))
 }
 
-func refuse(req *protocol.Command, code protocol.ResponseCode, format string, args ...any) *protocol.Command {
-	return protocol.NewResponse(req, code, fmt.Sprintf(format, args...))
+func refuse(req *codec.Command, code protocol.ResponseCode, format string, args ...any) *codec.Command {
+	return codec.NewResponse(req, code, fmt.Sprintf(format, args...))
 }
 
-func reply(req *protocol.Command, ext ...any) *protocol.Command {
-	resp := protocol.NewResponse(req, protocol.ResponseSuccess, "")
+func reply(req *codec.Command, ext ...any) *codec.Command {
+	resp := codec.NewResponse(req, protocol.ResponseSuccess, "")
 	for i := 0; i < len(ext); i += 2 {
 		resp.Add(ext[i].(string), fmt.Sprint(ext[i+1]))
 	}
 	return resp
 }
 
-func replyBody(req *protocol.Command, v any) *protocol.Command {
+func replyBody(req *codec.Command, v any) *codec.Command {
 	resp := reply(req)
-	resp.Body = protocol.EncodeBody(v)
+	resp.Body = codec.EncodeBody(v)
 	return resp
 }
 
-func (b *fakeBroker) queueOf(req *protocol.Command) MessageQueue {
+func (b *fakeBroker) queueOf(req *codec.Command) MessageQueue {
 	id, _ := strconv.Atoi(req.GetString("queueId"))
 	return MessageQueue{Topic: req.GetString("topic"), BrokerName: b.name, QueueID: int32(id)}
 }
 
-func number(req *protocol.Command, name string) int64 {
+func number(req *codec.Command, name string) int64 {
 	n, _ := strconv.ParseInt(req.GetString(name), 10, 64)
 	return n
 }
 
-func (b *fakeBroker) serve(conn *remoting.Conn, code protocol.RequestCode, req *protocol.Command) *protocol.Command {
+func (b *fakeBroker) serve(conn *remoting.Conn, code codec.RequestCode, req *codec.Command) *codec.Command {
 	q := b.queueOf(req)
 	group := req.GetString("consumerGroup")
 	switch code {
-	case protocol.RequestSendMessageV2, protocol.RequestSendBatchMessage, protocol.RequestSendMessage:
+	case codec.RequestSendMessageV2, codec.RequestSendBatchMessage, codec.RequestSendMessage:
 		return b.send(conn, req)
-	case protocol.RequestConsumerSendMsgBack:
+	case codec.RequestConsumerSendMsgBack:
 		return b.sendBack(req)
-	case protocol.RequestHeartBeat:
+	case codec.RequestHeartBeat:
 		return b.heartbeat(conn, req)
-	case protocol.RequestUnregisterClient:
+	case codec.RequestUnregisterClient:
 		if g := req.GetString("consumerGroup"); g != "" {
 			delete(b.members[g], conn)
 			b.notify(g)
 		}
 		delete(b.makers[req.GetString("producerGroup")], conn)
 		return reply(req)
-	case protocol.RequestGetConsumerListByGroup:
+	case codec.RequestGetConsumerListByGroup:
 		ids := []string{}
 		for _, m := range b.members[group] {
 			ids = append(ids, m.id)
@@ -368,41 +369,41 @@ func (b *fakeBroker) serve(conn *remoting.Conn, code protocol.RequestCode, req *
 		if len(ids) == 0 {
 			return refuse(req, protocol.ResponseSystemError, "no consumer for this group, %s", group)
 		}
-		return replyBody(req, protocol.GetConsumerListResponseBody{ConsumerIDList: ids})
-	case protocol.RequestQueryConsumerOffset:
+		return replyBody(req, codec.GetConsumerListResponseBody{ConsumerIDList: ids})
+	case codec.RequestQueryConsumerOffset:
 		if o, ok := b.offsets[group][q]; ok {
 			return reply(req, "offset", o)
 		}
 		return refuse(req, protocol.ResponseQueryNotFound, "Not found, V3_0_6_SNAPSHOT maybe this group consumer boot first")
-	case protocol.RequestUpdateConsumerOffset:
+	case codec.RequestUpdateConsumerOffset:
 		b.commit(group, q, number(req, "commitOffset"))
 		return reply(req)
-	case protocol.RequestGetMaxOffset:
+	case codec.RequestGetMaxOffset:
 		return reply(req, "offset", len(b.queues[q]))
-	case protocol.RequestGetMinOffset:
+	case codec.RequestGetMinOffset:
 		return reply(req, "offset", 0)
-	case protocol.RequestGetEarliestMsgStoreTime:
+	case codec.RequestGetEarliestMsgStoreTime:
 		if len(b.queues[q]) == 0 {
 			return reply(req, "timestamp", -1)
 		}
 		return reply(req, "timestamp", message.StoreTime(b.log[b.queues[q][0]:]))
-	case protocol.RequestSearchOffsetByTimestamp:
+	case codec.RequestSearchOffsetByTimestamp:
 		at := number(req, "timestamp")
 		i := slices.IndexFunc(b.queues[q], func(pos int) bool { return message.StoreTime(b.log[pos:]) >= at })
 		if i < 0 {
 			i = len(b.queues[q])
 		}
 		return reply(req, "offset", i)
-	case protocol.RequestDeleteTopicInBroker:
+	case codec.RequestDeleteTopicInBroker:
 		delete(b.topics, req.GetString("topic"))
 		return reply(req)
-	case protocol.RequestQueryTopicConsumeByWho:
-		return replyBody(req, protocol.GroupList{GroupList: []string{}})
-	case protocol.RequestLockBatchMQ:
+	case codec.RequestQueryTopicConsumeByWho:
+		return replyBody(req, codec.GroupList{GroupList: []string{}})
+	case codec.RequestLockBatchMQ:
 		return b.lock(req)
-	case protocol.RequestUnlockBatchMQ:
-		var body protocol.LockBatchBody
-		require.NoError(b.c.t, protocol.DecodeBody(req.Body, &body))
+	case codec.RequestUnlockBatchMQ:
+		var body codec.LockBatchBody
+		require.NoError(b.c.t, codec.DecodeBody(req.Body, &body))
 		for _, q := range body.MQSet {
 			if b.locks[body.ConsumerGroup][q].id == body.ClientID {
 				delete(b.locks[body.ConsumerGroup], q)
@@ -420,9 +421,9 @@ func (b *fakeBroker) commit(group string, q MessageQueue, offset int64) {
 	b.offsets[group][q] = offset
 }
 
-func (b *fakeBroker) lock(req *protocol.Command) *protocol.Command {
-	var body protocol.LockBatchBody
-	require.NoError(b.c.t, protocol.DecodeBody(req.Body, &body))
+func (b *fakeBroker) lock(req *codec.Command) *codec.Command {
+	var body codec.LockBatchBody
+	require.NoError(b.c.t, codec.DecodeBody(req.Body, &body))
 	if b.locks[body.ConsumerGroup] == nil {
 		b.locks[body.ConsumerGroup] = map[MessageQueue]lockOwner{}
 	}
@@ -434,15 +435,15 @@ func (b *fakeBroker) lock(req *protocol.Command) *protocol.Command {
 			ok = append(ok, q)
 		}
 	}
-	return replyBody(req, protocol.LockBatchResponseBody{LockOKMQSet: ok})
+	return replyBody(req, codec.LockBatchResponseBody{LockOKMQSet: ok})
 }
 
-func (b *fakeBroker) heartbeat(conn *remoting.Conn, req *protocol.Command) *protocol.Command {
-	var body protocol.HeartbeatData
-	require.NoError(b.c.t, protocol.DecodeBody(req.Body, &body))
+func (b *fakeBroker) heartbeat(conn *remoting.Conn, req *codec.Command) *codec.Command {
+	var body codec.HeartbeatData
+	require.NoError(b.c.t, codec.DecodeBody(req.Body, &body))
 	for _, d := range body.ConsumerDataSet {
 		b.groups[d.GroupName] = protocol.NewSubscriptionGroupConfig(d.GroupName)
-		if retry := message.RetryPrefix + d.GroupName; b.topics[retry] == nil && d.MessageModel == protocol.Clustering {
+		if retry := message.RetryPrefix + d.GroupName; b.topics[retry] == nil && d.MessageModel == codec.Clustering {
 			b.topics[retry] = protocol.NewTopicConfig(retry, 1)
 		}
 		if b.members[d.GroupName] == nil {
@@ -465,15 +466,15 @@ func (b *fakeBroker) heartbeat(conn *remoting.Conn, req *protocol.Command) *prot
 
 func (b *fakeBroker) notify(group string) {
 	for conn := range b.members[group] {
-		req := protocol.NewRequest(protocol.RequestNotifyConsumerIDsChanged)
+		req := codec.NewRequest(codec.RequestNotifyConsumerIDsChanged)
 		req.Add("consumerGroup", group)
 		_ = conn.Oneway(req) // it may be closing
 	}
 }
 
-func (b *fakeBroker) send(conn *remoting.Conn, req *protocol.Command) *protocol.Command {
-	var h protocol.SendHeader
-	if err := protocol.ParseSendHeader(req, &h); err != nil {
+func (b *fakeBroker) send(conn *remoting.Conn, req *codec.Command) *codec.Command {
+	var h codec.SendHeader
+	if err := codec.ParseSendHeader(req, &h); err != nil {
 		return refuse(req, protocol.ResponseSystemError, "%v", err)
 	}
 	topic := string(h.Topic)
@@ -566,9 +567,9 @@ func (b *fakeBroker) append(recs []byte) {
 	b.arrived = make(chan struct{})
 }
 
-func (b *fakeBroker) sendBack(req *protocol.Command) *protocol.Command {
-	var h protocol.SendBackHeader
-	require.NoError(b.c.t, protocol.DecodeExt(req, &h))
+func (b *fakeBroker) sendBack(req *codec.Command) *codec.Command {
+	var h codec.SendBackHeader
+	require.NoError(b.c.t, codec.DecodeExt(req, &h))
 	if b.groups[h.Group] == nil {
 		return refuse(req, protocol.ResponseSubscriptionGroupNotExist, "subscription group not exist, %s", h.Group)
 	}
@@ -603,9 +604,9 @@ func (b *fakeBroker) sendBack(req *protocol.Command) *protocol.Command {
 }
 
 // pull answers a pull, after holding it for at most as long as it allows.
-func (b *fakeBroker) pull(ctx context.Context, conn *remoting.Conn, req *protocol.Command) *protocol.Command {
-	var h protocol.PullHeader
-	if err := protocol.ParsePullHeader(req, &h); err != nil {
+func (b *fakeBroker) pull(ctx context.Context, conn *remoting.Conn, req *codec.Command) *codec.Command {
+	var h codec.PullHeader
+	if err := codec.ParsePullHeader(req, &h); err != nil {
 		return refuse(req, protocol.ResponseSystemError, "%v", err)
 	}
 	group, q := string(h.ConsumerGroup), MessageQueue{Topic: string(h.Topic), BrokerName: b.name, QueueID: h.QueueID}
@@ -614,7 +615,7 @@ func (b *fakeBroker) pull(ctx context.Context, conn *remoting.Conn, req *protoco
 	for {
 		b.mu.Lock()
 		sub := newSubscription(q.Topic, Tags(string(h.Subscription)), time.Now())
-		if h.SysFlag&protocol.PullSubscription == 0 {
+		if h.SysFlag&codec.PullSubscription == 0 {
 			data, ok := b.subscription(group, q.Topic)
 			if !ok {
 				b.mu.Unlock()
@@ -629,7 +630,7 @@ func (b *fakeBroker) pull(ctx context.Context, conn *remoting.Conn, req *protoco
 		resp := b.find(req, &h, q, sub)
 		arrived := b.arrived
 		b.mu.Unlock()
-		if resp.Code != int32(protocol.ResponsePullNotFound) || h.SysFlag&protocol.PullSuspend == 0 {
+		if resp.Code != int32(protocol.ResponsePullNotFound) || h.SysFlag&codec.PullSuspend == 0 {
 			return resp
 		}
 		select {
@@ -655,7 +656,7 @@ func (b *fakeBroker) subscription(group, topic string) (protocol.SubscriptionDat
 	return protocol.SubscriptionData{}, false
 }
 
-func (b *fakeBroker) find(req *protocol.Command, h *protocol.PullHeader, q MessageQueue, sub *subscription) *protocol.Command {
+func (b *fakeBroker) find(req *codec.Command, h *codec.PullHeader, q MessageQueue, sub *subscription) *codec.Command {
 	entries := b.queues[q]
 	code, next := protocol.ResponseSuccess, h.QueueOffset
 	var body []byte
@@ -681,7 +682,7 @@ func (b *fakeBroker) find(req *protocol.Command, h *protocol.PullHeader, q Messa
 			code = protocol.ResponsePullRetryImmediately
 		}
 	}
-	resp := protocol.NewResponse(req, code, "")
+	resp := codec.NewResponse(req, code, "")
 	for name, v := range map[string]int64{"suggestWhichBrokerId": 0, "nextBeginOffset": next, "minOffset": 0, "maxOffset": int64(len(entries))} {
 		resp.AddInt(name, v)
 	}
@@ -705,13 +706,13 @@ func (b *fakeBroker) all(topic string) (out []*MessageExt) {
 	return out
 }
 
-func (b *fakeBroker) setIntercept(f func(req *protocol.Command) *protocol.Command) {
+func (b *fakeBroker) setIntercept(f func(req *codec.Command) *codec.Command) {
 	b.mu.Lock()
 	b.intercept = f
 	b.mu.Unlock()
 }
 
-func (b *fakeBroker) count(code protocol.RequestCode) int {
+func (b *fakeBroker) count(code codec.RequestCode) int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.seen[code]

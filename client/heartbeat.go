@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"rmq/internal/base/run"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // beatPause follows a failed heartbeat. A heartbeat may open a connection, which triggers the next one, so a broker that
@@ -55,7 +55,7 @@ func (c *Client) heartbeatTo(ctx context.Context, l *link) error {
 	}
 	data := c.emptyHeartbeat()
 	for _, p := range producers {
-		data.ProducerDataSet = append(data.ProducerDataSet, protocol.ProducerData{GroupName: p.opt.Group})
+		data.ProducerDataSet = append(data.ProducerDataSet, codec.ProducerData{GroupName: p.opt.Group})
 	}
 	for _, m := range consumers {
 		data.ConsumerDataSet = append(data.ConsumerDataSet, m.heartbeat())
@@ -63,21 +63,21 @@ func (c *Client) heartbeatTo(ctx context.Context, l *link) error {
 	if _, err := c.conn(ctx, l.addr); err != nil {
 		return err
 	}
-	_, err := c.call(ctx, l.addr, protocol.RequestHeartBeat, nil, protocol.EncodeBody(data))
+	_, err := c.call(ctx, l.addr, codec.RequestHeartBeat, nil, codec.EncodeBody(data))
 	return err
 }
 
-func (c *Client) emptyHeartbeat() protocol.HeartbeatData {
-	return protocol.HeartbeatData{
+func (c *Client) emptyHeartbeat() codec.HeartbeatData {
+	return codec.HeartbeatData{
 		ClientID:        c.id,
-		ProducerDataSet: []protocol.ProducerData{},
-		ConsumerDataSet: []protocol.ConsumerData{},
+		ProducerDataSet: []codec.ProducerData{},
+		ConsumerDataSet: []codec.ConsumerData{},
 	}
 }
 
 // unregister removes a group of this client at every broker. The caller must have taken the group out of the client.
 func (c *Client) unregister(ctx context.Context, producerGroup, consumerGroup string) {
-	h := &protocol.UnregisterClientHeader{
+	h := &codec.UnregisterClientHeader{
 		ClientID:      c.id,
 		ProducerGroup: producerGroup,
 		ConsumerGroup: consumerGroup,
@@ -93,7 +93,7 @@ func (c *Client) unregister(ctx context.Context, producerGroup, consumerGroup st
 		if back {
 			return nil
 		}
-		_, err := c.call(ctx, l.addr, protocol.RequestUnregisterClient, h, nil)
+		_, err := c.call(ctx, l.addr, codec.RequestUnregisterClient, h, nil)
 		if err != nil {
 			c.opt.Logger.Debug("unregister failed", "broker", l.addr, "err", err)
 		}

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -33,43 +34,43 @@ func (in *incoming) Closed(conn *remoting.Conn, err error) {
 }
 
 // Serve answers a request, in a goroutine of its own if that can take long.
-func (in *incoming) Serve(conn *remoting.Conn, req *protocol.Command) {
+func (in *incoming) Serve(conn *remoting.Conn, req *codec.Command) {
 	c := (*Client)(in)
-	switch protocol.RequestCode(req.Code) {
-	case protocol.RequestNotifyConsumerIDsChanged:
+	switch codec.RequestCode(req.Code) {
+	case codec.RequestNotifyConsumerIDsChanged:
 		if m := c.consumerOf(req.GetString("consumerGroup")); m != nil {
 			m.rebalanceSoon()
 		}
-	case protocol.RequestResetConsumerClientOffset:
+	case codec.RequestResetConsumerClientOffset:
 		c.later(conn, req, (*Client).resetOffsets)
-	case protocol.RequestGetConsumerStatusFromClient:
+	case codec.RequestGetConsumerStatusFromClient:
 		conn.Reply(req, c.consumerStatus(req))
-	case protocol.RequestGetConsumerRunningInfo:
+	case codec.RequestGetConsumerRunningInfo:
 		c.later(conn, req, (*Client).runningInfo)
-	case protocol.RequestPushReplyMessageToClient:
+	case codec.RequestPushReplyMessageToClient:
 		c.takeReply(conn, req)
-	case protocol.RequestCheckTransactionState:
+	case codec.RequestCheckTransactionState:
 		c.later(conn, req, c.checkTransaction(conn))
-	case protocol.RequestConsumeMessageDirectly:
+	case codec.RequestConsumeMessageDirectly:
 		c.later(conn, req, (*Client).consumeDirectly)
 	default:
 		remark := fmt.Sprintf("request type %d not supported", req.Code)
-		conn.Reply(req, protocol.NewResponse(req, protocol.ResponseRequestCodeNotSupported, remark))
+		conn.Reply(req, codec.NewResponse(req, protocol.ResponseRequestCodeNotSupported, remark))
 	}
 }
 
 // requestHandler serves one request of a broker. It returns the answer, or nil for none.
-type requestHandler = func(*Client, context.Context, *protocol.Command) *protocol.Command
+type requestHandler = func(*Client, context.Context, *codec.Command) *codec.Command
 
 // later runs f with a copy of req in a new goroutine, and sends the answer.
-func (c *Client) later(conn *remoting.Conn, req *protocol.Command, f requestHandler) {
+func (c *Client) later(conn *remoting.Conn, req *codec.Command, f requestHandler) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
 		return
 	}
 	req = req.Clone()
-	name := protocol.RequestCode(req.Code).String()
+	name := codec.RequestCode(req.Code).String()
 	c.served.Go(name, func(ctx context.Context) error {
 		if resp := f(c, ctx, req); resp != nil {
 			conn.Reply(req, resp)
@@ -79,24 +80,24 @@ func (c *Client) later(conn *remoting.Conn, req *protocol.Command, f requestHand
 }
 
 // withBody returns a successful answer to req with v as its JSON body.
-func withBody(req *protocol.Command, v any) *protocol.Command {
-	resp := protocol.NewResponse(req, protocol.ResponseSuccess, "")
-	resp.Body = protocol.EncodeBody(v)
+func withBody(req *codec.Command, v any) *codec.Command {
+	resp := codec.NewResponse(req, protocol.ResponseSuccess, "")
+	resp.Body = codec.EncodeBody(v)
 	return resp
 }
 
 // noConsumer returns the answer to a request about a group that has no consumer in this client.
-func noConsumer(req *protocol.Command, group string) *protocol.Command {
+func noConsumer(req *codec.Command, group string) *codec.Command {
 	remark := "the consumer group " + group + " is not in this client"
-	return protocol.NewResponse(req, protocol.ResponseSystemError, remark)
+	return codec.NewResponse(req, protocol.ResponseSystemError, remark)
 }
 
 // resetOffsets moves a consumer to the offsets in req. It sends no answer.
-func (c *Client) resetOffsets(ctx context.Context, req *protocol.Command) *protocol.Command {
-	var body protocol.ResetOffsetBody
+func (c *Client) resetOffsets(ctx context.Context, req *codec.Command) *codec.Command {
+	var body codec.ResetOffsetBody
 	group := req.GetString("group")
 	topic := req.GetString("topic")
-	if err := protocol.DecodeBody(req.Body, &body); err != nil {
+	if err := codec.DecodeBody(req.Body, &body); err != nil {
 		c.opt.Logger.Warn("reset of offsets not understood",
 			"group", group, "topic", topic, "err", err)
 		return nil
@@ -107,19 +108,19 @@ func (c *Client) resetOffsets(ctx context.Context, req *protocol.Command) *proto
 	return nil
 }
 
-func (c *Client) consumerStatus(req *protocol.Command) *protocol.Command {
+func (c *Client) consumerStatus(req *codec.Command) *codec.Command {
 	group := req.GetString("group")
 	m := c.consumerOf(group)
 	if m == nil {
 		return noConsumer(req, group)
 	}
-	return withBody(req, protocol.ConsumerStatusBody{
+	return withBody(req, codec.ConsumerStatusBody{
 		MessageQueueTable: m.offsets(req.GetString("topic")),
 		ConsumerTable:     map[string]map[MessageQueue]int64{},
 	})
 }
 
-func (c *Client) runningInfo(_ context.Context, req *protocol.Command) *protocol.Command {
+func (c *Client) runningInfo(_ context.Context, req *codec.Command) *codec.Command {
 	group := req.GetString("consumerGroup")
 	m := c.consumerOf(group)
 	if m == nil {
@@ -132,7 +133,7 @@ func (c *Client) runningInfo(_ context.Context, req *protocol.Command) *protocol
 	return withBody(req, info)
 }
 
-func (c *Client) consumeDirectly(ctx context.Context, req *protocol.Command) *protocol.Command {
+func (c *Client) consumeDirectly(ctx context.Context, req *codec.Command) *codec.Command {
 	group := req.GetString("consumerGroup")
 	m := c.consumerOf(group)
 	if m == nil {
@@ -141,7 +142,7 @@ func (c *Client) consumeDirectly(ctx context.Context, req *protocol.Command) *pr
 	msg, err := decodeMessage(req.Body, req.GetString("brokerName"))
 	if err != nil {
 		remark := "the message to consume cannot be read: " + err.Error()
-		return protocol.NewResponse(req, protocol.ResponseSystemError, remark)
+		return codec.NewResponse(req, protocol.ResponseSystemError, remark)
 	}
 	return withBody(req, m.consumeDirectly(ctx, msg))
 }
@@ -149,11 +150,11 @@ func (c *Client) consumeDirectly(ctx context.Context, req *protocol.Command) *pr
 // properties returns the properties that every consumer reports in its running info. started is in Unix milliseconds.
 func (c *Client) properties(kind string, ordered bool, workers int, started int64) map[string]string {
 	return map[string]string{
-		protocol.PropNameServerAddr:         c.opt.NameServers,
-		protocol.PropConsumeType:            kind,
-		protocol.PropClientVersion:          protocol.VersionName(protocol.Version),
-		protocol.PropConsumeOrderly:         strconv.FormatBool(ordered),
-		protocol.PropThreadPoolCoreSize:     strconv.Itoa(workers),
-		protocol.PropConsumerStartTimestamp: strconv.FormatInt(started, 10),
+		codec.PropNameServerAddr:         c.opt.NameServers,
+		codec.PropConsumeType:            kind,
+		codec.PropClientVersion:          codec.VersionName(codec.Version),
+		codec.PropConsumeOrderly:         strconv.FormatBool(ordered),
+		codec.PropThreadPoolCoreSize:     strconv.Itoa(workers),
+		codec.PropConsumerStartTimestamp: strconv.FormatInt(started, 10),
 	}
 }

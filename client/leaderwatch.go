@@ -10,6 +10,7 @@ import (
 
 	"rmq/internal/base/host"
 	"rmq/internal/base/run"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -156,9 +157,9 @@ func (c *Client) whoLeads(
 		for i, addr := range nodes {
 			asked[addr] = true
 			g.Go(addr, func(ctx context.Context) error {
-				h := &protocol.RuntimeInfoHeader{ReplicationOnly: true}
-				resp, err := c.call(ctx, addr, protocol.RequestGetBrokerRuntimeInfo, h, nil)
-				info, err := decode[protocol.KVTable](resp, err)
+				h := &codec.RuntimeInfoHeader{ReplicationOnly: true}
+				resp, err := c.call(ctx, addr, codec.RequestGetBrokerRuntimeInfo, h, nil)
+				info, err := decode[codec.KVTable](resp, err)
 				if err == nil {
 					tables[i] = info.Table
 				}

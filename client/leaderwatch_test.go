@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -14,14 +15,14 @@ func twoNodes(t *testing.T, role string) (c, rest *fakeCluster, first, other *fa
 	c, rest = newFakeCluster(t, 1, "broker-a").createTopic("T", 1), newFakeCluster(t, 1, "broker-a").createTopic("T", 1)
 	first, other = c.broker("broker-a"), rest.broker("broker-a")
 	first.others = map[int64]string{1: other.addr.String()}
-	other.setIntercept(func(req *protocol.Command) *protocol.Command {
-		if protocol.RequestCode(req.Code) != protocol.RequestGetBrokerRuntimeInfo {
+	other.setIntercept(func(req *codec.Command) *codec.Command {
+		if codec.RequestCode(req.Code) != codec.RequestGetBrokerRuntimeInfo {
 			return nil
 		}
 		if req.GetString("replicationOnly") != "true" {
-			return protocol.NewResponse(req, protocol.ResponseNoPermission, "users have no right to the rest")
+			return codec.NewResponse(req, protocol.ResponseNoPermission, "users have no right to the rest")
 		}
-		return replyBody(req, protocol.KVTable{Table: map[string]string{"replicationRole": role, "replicationEpoch": "7"}})
+		return replyBody(req, codec.KVTable{Table: map[string]string{"replicationRole": role, "replicationEpoch": "7"}})
 	})
 	return c, rest, first, other
 }
@@ -29,11 +30,11 @@ func twoNodes(t *testing.T, role string) (c, rest *fakeCluster, first, other *fa
 // silentGroup is a group of two nodes whose first one takes sends and says nothing.
 func silentGroup(t *testing.T, role string) (c *fakeCluster, silent, other *fakeBroker) {
 	c, _, silent, other = twoNodes(t, role)
-	silent.setIntercept(func(req *protocol.Command) *protocol.Command {
-		if protocol.RequestCode(req.Code) != protocol.RequestSendMessageV2 {
+	silent.setIntercept(func(req *codec.Command) *codec.Command {
+		if codec.RequestCode(req.Code) != codec.RequestSendMessageV2 {
 			return nil
 		}
-		return protocol.NewResponse(req, never, "")
+		return codec.NewResponse(req, never, "")
 	})
 	return c, silent, other
 }
@@ -48,10 +49,10 @@ func TestLeaderProbe(t *testing.T) {
 	p := newProducer(t, cl, func(o *ProducerOptions) { o.Timeout = time.Hour })
 	_, err := p.Send(t.Context(), text("T", "1"))
 	require.NoError(t, err)
-	require.Equal(t, 1, silent.count(protocol.RequestSendMessageV2))
+	require.Equal(t, 1, silent.count(codec.RequestSendMessageV2))
 	_, err = p.Send(t.Context(), text("T", "2"))
 	require.NoError(t, err)
-	require.Equal(t, 1, silent.count(protocol.RequestSendMessageV2))
+	require.Equal(t, 1, silent.count(codec.RequestSendMessageV2))
 
 	// Asynchronously, from a client that has a connection and has not heard of it.
 	cl = c.client(func(o *Options) {
@@ -72,8 +73,8 @@ func TestLeaderProbe(t *testing.T) {
 func TestLeaderProbeNamed(t *testing.T) {
 	c, _, other := silentGroup(t, "leader")
 	middle := newFakeCluster(t, 1, "broker-a").broker("broker-a")
-	middle.setIntercept(func(req *protocol.Command) *protocol.Command {
-		return replyBody(req, protocol.KVTable{Table: map[string]string{
+	middle.setIntercept(func(req *codec.Command) *codec.Command {
+		return replyBody(req, codec.KVTable{Table: map[string]string{
 			"replicationRole": "follower", "replicationEpoch": "7", "replicationLeaderAddr": other.addr.String(),
 		}})
 	})
@@ -100,9 +101,9 @@ func TestLeaderProbeStays(t *testing.T) {
 		var u *UnknownOutcomeError
 		require.ErrorAs(t, err, &u)
 		if probe < 0 {
-			require.Zero(t, other.count(protocol.RequestGetBrokerRuntimeInfo))
+			require.Zero(t, other.count(codec.RequestGetBrokerRuntimeInfo))
 		} else {
-			require.Positive(t, other.count(protocol.RequestGetBrokerRuntimeInfo))
+			require.Positive(t, other.count(codec.RequestGetBrokerRuntimeInfo))
 		}
 		require.Empty(t, other.all("T"))
 	}
@@ -220,11 +221,11 @@ func TestSendAwaitsUnknownSlave(t *testing.T) {
 	c.mu.Lock()
 	slave.slave = true
 	c.mu.Unlock()
-	slave.setIntercept(func(req *protocol.Command) *protocol.Command {
-		if protocol.RequestCode(req.Code) != protocol.RequestGetBrokerRuntimeInfo {
+	slave.setIntercept(func(req *codec.Command) *codec.Command {
+		if codec.RequestCode(req.Code) != codec.RequestGetBrokerRuntimeInfo {
 			return nil
 		}
-		return replyBody(req, protocol.KVTable{Table: map[string]string{"replicationRole": "leader", "replicationEpoch": "7"}})
+		return replyBody(req, codec.KVTable{Table: map[string]string{"replicationRole": "leader", "replicationEpoch": "7"}})
 	})
 	_, err = p.Send(t.Context(), text("T", "2"))
 	require.NoError(t, err)

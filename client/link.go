@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmq/internal/base/run"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -72,8 +73,8 @@ func (c *Client) connect(ctx context.Context, brokerName, addr string) error {
 
 // ping waits for any response to a heartbeat without groups, for which a broker needs neither its disk nor its replicas.
 func (c *Client) ping(ctx context.Context, conn *remoting.Conn) error {
-	body := protocol.EncodeBody(c.emptyHeartbeat())
-	_, err := conn.Call(ctx, c.newRequest(protocol.RequestHeartBeat, nil, body))
+	body := codec.EncodeBody(c.emptyHeartbeat())
+	_, err := conn.Call(ctx, c.newRequest(codec.RequestHeartBeat, nil, body))
 	return err
 }
 

@@ -6,12 +6,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // freeze makes b ignore all requests.
 func (b *fakeBroker) freeze() {
-	b.setIntercept(func(*protocol.Command) *protocol.Command { return &protocol.Command{Code: never} })
+	b.setIntercept(func(*codec.Command) *codec.Command { return &codec.Command{Code: never} })
 }
 
 // Proves that a consumer starts without waiting for each queue of a silent broker, and takes those once it responds.
@@ -26,7 +26,7 @@ func TestStartBesideSilentBroker(t *testing.T) {
 	s := newSink(nil)
 	startConsumer(t, c.client(func(o *Options) { o.Timeout = 3 * time.Second }), "T", Expression{}, s.handle)
 	s.wait(t, 4)
-	require.Zero(t, a.count(protocol.RequestQueryConsumerOffset))
+	require.Zero(t, a.count(codec.RequestQueryConsumerOffset))
 	a.setIntercept(nil)
 	require.Equal(t, want, sorted(s.wait(t, 8)))
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -390,8 +391,8 @@ const maxUnpacked = 256 << 20
 
 // unpack decompresses Body. If that fails, it sets BodyErr and leaves Body as it is.
 func (m *MessageExt) unpack() {
-	how, _ := protocol.CompressionOf(int32(m.SysFlag))
-	body, err := protocol.Decompress(nil, m.Body, how, maxUnpacked)
+	how, _ := codec.CompressionOf(int32(m.SysFlag))
+	body, err := codec.Decompress(nil, m.Body, how, maxUnpacked)
 	if err != nil {
 		m.BodyErr = fmt.Errorf("body of message %s: %w", m.OffsetID(), err)
 		return

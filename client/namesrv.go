@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rmq/internal/base/run"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -29,10 +30,10 @@ const serverPatience = 200 * time.Millisecond
 // A refusal counts as an answer, except from a server that is not ready yet.
 func (c *Client) callNameServer(
 	ctx context.Context,
-	code protocol.RequestCode,
+	code codec.RequestCode,
 	header any,
 	body []byte,
-) (*protocol.Command, error) {
+) (*codec.Command, error) {
 	s := c.servers
 	if len(s.addrs) == 1 {
 		return c.askServer(ctx, s.addrs[0], code, header, body)
@@ -40,7 +41,7 @@ func (c *Client) callNameServer(
 
 	type answer struct {
 		at   int
-		resp *protocol.Command
+		resp *codec.Command
 		err  error
 	}
 	// There is room for every answer, so a call that ends after the first answer does not block round.Wait.
@@ -96,10 +97,10 @@ func (c *Client) callNameServer(
 func (c *Client) askServer(
 	ctx context.Context,
 	addr string,
-	code protocol.RequestCode,
+	code codec.RequestCode,
 	header any,
 	body []byte,
-) (*protocol.Command, error) {
+) (*codec.Command, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.opt.Timeout)
 	defer cancel()
 	return c.call(ctx, addr, code, header, body)

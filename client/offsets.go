@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -14,29 +15,29 @@ import (
 // offset queries go to one of its slaves, as pulls do.
 func (c *Client) MaxOffset(ctx context.Context, q MessageQueue) (int64, error) {
 	h := queueHeader(q)
-	return offsetOf(c.callReplica(ctx, q, protocol.RequestGetMaxOffset, h))
+	return offsetOf(c.callReplica(ctx, q, codec.RequestGetMaxOffset, h))
 }
 
 // MinOffset returns the offset of the oldest message of a queue.
 func (c *Client) MinOffset(ctx context.Context, q MessageQueue) (int64, error) {
 	h := queueHeader(q)
-	return offsetOf(c.callReplica(ctx, q, protocol.RequestGetMinOffset, h))
+	return offsetOf(c.callReplica(ctx, q, codec.RequestGetMinOffset, h))
 }
 
 // OffsetAt returns the offset of the first message stored at t or later, or the end of the queue if all are older.
 func (c *Client) OffsetAt(ctx context.Context, q MessageQueue, t time.Time) (int64, error) {
-	h := &protocol.SearchOffsetHeader{
+	h := &codec.SearchOffsetHeader{
 		Topic:     q.Topic,
 		QueueID:   q.QueueID,
 		Timestamp: t.UnixMilli(),
 	}
-	return offsetOf(c.callReplica(ctx, q, protocol.RequestSearchOffsetByTimestamp, h))
+	return offsetOf(c.callReplica(ctx, q, codec.RequestSearchOffsetByTimestamp, h))
 }
 
 // EarliestStoreTime returns the store time of the oldest message of a queue, [ErrNotFound] for an empty queue.
 func (c *Client) EarliestStoreTime(ctx context.Context, q MessageQueue) (time.Time, error) {
-	resp, err := c.callQueue(ctx, q, protocol.RequestGetEarliestMsgStoreTime, queueHeader(q))
-	h, err := header[protocol.EarliestStoreTimeResponse](resp, err)
+	resp, err := c.callQueue(ctx, q, codec.RequestGetEarliestMsgStoreTime, queueHeader(q))
+	h, err := header[codec.EarliestStoreTimeResponse](resp, err)
 	if err != nil {
 		return time.Time{}, err
 	}
@@ -49,12 +50,12 @@ func (c *Client) EarliestStoreTime(ctx context.Context, q MessageQueue) (time.Ti
 // CommittedOffset returns the next offset of a group in a queue. A group that never committed gets [ErrNotFound], or
 // 0 if the broker lets it begin there, as in a young queue. While the queue has no master, a slave answers.
 func (c *Client) CommittedOffset(ctx context.Context, group string, q MessageQueue) (int64, error) {
-	h := &protocol.QueryOffsetHeader{
+	h := &codec.QueryOffsetHeader{
 		ConsumerGroup: group,
 		Topic:         q.Topic,
 		QueueID:       q.QueueID,
 	}
-	resp, err := c.callReplica(ctx, q, protocol.RequestQueryConsumerOffset, h)
+	resp, err := c.callReplica(ctx, q, codec.RequestQueryConsumerOffset, h)
 	if hasCode(err, protocol.ResponseQueryNotFound) {
 		return 0, fmt.Errorf("offset of consumer group %s in queue %s: %w", group, q, ErrNotFound)
 	}
@@ -62,8 +63,8 @@ func (c *Client) CommittedOffset(ctx context.Context, group string, q MessageQue
 }
 
 // offsetOf decodes the answer to an offset query.
-func offsetOf(resp *protocol.Command, err error) (int64, error) {
-	h, err := header[protocol.OffsetResponse](resp, err)
+func offsetOf(resp *codec.Command, err error) (int64, error) {
+	h, err := header[codec.OffsetResponse](resp, err)
 	if err != nil {
 		return 0, err
 	}
@@ -74,20 +75,20 @@ func offsetOf(resp *protocol.Command, err error) (int64, error) {
 // to a slave while there is none.
 func (c *Client) CommitOffset(ctx context.Context, group string, q MessageQueue, offset int64) error {
 	h := commitHeader(group, q, offset)
-	_, err := c.callReplica(ctx, q, protocol.RequestUpdateConsumerOffset, h)
+	_, err := c.callReplica(ctx, q, codec.RequestUpdateConsumerOffset, h)
 	return err
 }
 
-func queueHeader(q MessageQueue) *protocol.QueueHeader {
-	return &protocol.QueueHeader{
+func queueHeader(q MessageQueue) *codec.QueueHeader {
+	return &codec.QueueHeader{
 		Topic:     q.Topic,
 		QueueID:   q.QueueID,
 		Committed: true,
 	}
 }
 
-func commitHeader(group string, q MessageQueue, offset int64) *protocol.UpdateOffsetHeader {
-	return &protocol.UpdateOffsetHeader{
+func commitHeader(group string, q MessageQueue, offset int64) *codec.UpdateOffsetHeader {
+	return &codec.UpdateOffsetHeader{
 		ConsumerGroup: group,
 		Topic:         q.Topic,
 		QueueID:       q.QueueID,
@@ -99,9 +100,9 @@ func commitHeader(group string, q MessageQueue, offset int64) *protocol.UpdateOf
 func (c *Client) callQueue(
 	ctx context.Context,
 	q MessageQueue,
-	code protocol.RequestCode,
+	code codec.RequestCode,
 	header any,
-) (*protocol.Command, error) {
+) (*codec.Command, error) {
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
 	if c.routes.master(q.BrokerName) == "" {
@@ -130,9 +131,9 @@ func (c *Client) callQueue(
 func (c *Client) callReplica(
 	ctx context.Context,
 	q MessageQueue,
-	code protocol.RequestCode,
+	code codec.RequestCode,
 	header any,
-) (*protocol.Command, error) {
+) (*codec.Command, error) {
 	ctx, cancel := c.bounded(ctx)
 	defer cancel()
 	resp, err := c.callQueue(ctx, q, code, header)

@@ -11,6 +11,7 @@ import (
 
 	"rmq/internal/base/vfs"
 	"rmq/internal/disk/bakfile"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -179,7 +180,7 @@ func (s *brokerOffsets) tell(ctx context.Context, line *commitLine, broker strin
 	}
 	for q, offset := range s.pick(false, queues) {
 		line.told[q] = conn
-		if failed := conn.Oneway(s.c.newRequest(protocol.RequestUpdateConsumerOffset, commitHeader(s.group, q, offset), nil)); failed != nil {
+		if failed := conn.Oneway(s.c.newRequest(codec.RequestUpdateConsumerOffset, commitHeader(s.group, q, offset), nil)); failed != nil {
 			s.again(q)
 			err = fmt.Errorf("commit of %s at %d: %w", q, offset, failed)
 		}
@@ -205,7 +206,7 @@ func openFileOffsets(path string) (*fileOffsets, error) {
 	var f offsetFile
 	_, err := bakfile.Load(vfs.OS, path, func(text []byte) error {
 		f = offsetFile{}
-		return protocol.DecodeBody(text, &f)
+		return codec.DecodeBody(text, &f)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("broadcast offsets: %w", err)
@@ -235,7 +236,7 @@ func (s *fileOffsets) persist(_ context.Context, surely bool, _ ...MessageQueue)
 		s.mu.Unlock()
 		return nil
 	}
-	body := protocol.EncodeBody(offsetFile{maps.Clone(s.offsets)})
+	body := codec.EncodeBody(offsetFile{maps.Clone(s.offsets)})
 	saving := maps.Clone(s.fresh)
 	clear(s.fresh)
 	s.mu.Unlock()

@@ -14,6 +14,7 @@ import (
 
 	"rmq/internal/base/run"
 	"rmq/internal/server/quota"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -368,14 +369,14 @@ func (p *Producer) pack(body []byte) (_ []byte, sysFlag int32, _ error) {
 	if p.opt.CompressBytes < 0 || len(body) < p.opt.CompressBytes {
 		return body, 0, nil
 	}
-	packed, err := protocol.Compress(nil, body, p.opt.Compression)
+	packed, err := codec.Compress(nil, body, p.opt.Compression)
 	if err != nil {
 		return nil, 0, fmt.Errorf("compress a body of %d bytes: %w", len(body), err)
 	}
 	if len(packed) >= len(body) {
 		return body, 0, nil
 	}
-	return packed, p.opt.Compression.SysFlag(0), nil
+	return packed, codec.CompressedFlag(p.opt.Compression, 0), nil
 }
 
 // prepareBatch checks msgs and encodes them into one body.
@@ -572,13 +573,13 @@ func (p *Producer) answer(
 	s *sending,
 	q MessageQueue,
 	addr string,
-	resp *protocol.Command,
+	resp *codec.Command,
 	err error,
 	took time.Duration,
 ) (*SendResult, error) {
-	if errors.Is(err, protocol.ErrTooLarge) { // nothing was sent
+	if errors.Is(err, codec.ErrTooLarge) { // nothing was sent
 		what := fmt.Sprintf("with a body of %d bytes is above the %d bytes of a frame",
-			len(s.body), protocol.MaxFrameBytes)
+			len(s.body), codec.MaxFrameBytes)
 		return nil, &LimitError{"message", what, "send less"}
 	}
 	if err != nil {
@@ -606,8 +607,8 @@ func (p *Producer) answer(
 		return nil, fmt.Errorf("send to %s: %w", addr, err)
 	}
 
-	var h protocol.SendResponse
-	if err := protocol.ParseSendResponse(resp, &h); err != nil {
+	var h codec.SendResponse
+	if err := codec.ParseSendResponse(resp, &h); err != nil {
 		return nil, &UnknownOutcomeError{"send", addr, err}
 	}
 	// A node that names another leader has forwarded the message. Later sends go there directly.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -91,7 +92,7 @@ func (a *async) startNow() bool {
 		Body:    a.batch,
 		Done:    a.answered,
 		Build: func(dst []byte, opaque int32) []byte {
-			return protocol.AppendSendRequest(dst, code, opaque, 0, a.p.c.opt.Serialize, h, len(a.s.body))
+			return codec.AppendSendRequest(dst, code, opaque, 0, a.p.c.opt.Serialize, h, len(a.s.body))
 		},
 	}
 	a.batch.readers.Add(1)

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -25,8 +26,8 @@ func autoBatch(o *ProducerOptions) { o.AutoBatch = true }
 func holdFirst(b *fakeBroker) (held <-chan struct{}, release func()) {
 	came, gate := make(chan struct{}), make(chan struct{})
 	var sends atomic.Int32
-	b.setIntercept(func(req *protocol.Command) *protocol.Command {
-		if code := protocol.RequestCode(req.Code); (code == protocol.RequestSendMessageV2 || code == protocol.RequestSendBatchMessage) && sends.Add(1) == 1 {
+	b.setIntercept(func(req *codec.Command) *codec.Command {
+		if code := codec.RequestCode(req.Code); (code == codec.RequestSendMessageV2 || code == codec.RequestSendBatchMessage) && sends.Add(1) == 1 {
 			close(came)
 			<-gate
 		}
@@ -90,8 +91,8 @@ func TestAutoBatch(t *testing.T) {
 	for range all[1:] {
 		results = append(results, <-rest)
 	}
-	require.Equal(t, 1, b.count(protocol.RequestSendMessageV2))
-	require.Equal(t, 1, b.count(protocol.RequestSendBatchMessage))
+	require.Equal(t, 1, b.count(codec.RequestSendMessageV2))
+	require.Equal(t, 1, b.count(codec.RequestSendBatchMessage))
 	stored := b.all("T")
 	require.Len(t, stored, len(all))
 	for i, r := range results {
@@ -148,7 +149,7 @@ func TestAutoBatchParts(t *testing.T) {
 			}
 		})
 	}
-	before := b.count(protocol.RequestSendMessageV2)
+	before := b.count(codec.RequestSendMessageV2)
 	send(text("T", "first"))
 	<-held
 	for range 3 {
@@ -156,7 +157,7 @@ func TestAutoBatchParts(t *testing.T) {
 	}
 	release()
 	callers.Wait()
-	require.Equal(t, 4, b.count(protocol.RequestSendMessageV2)-before)
+	require.Equal(t, 4, b.count(codec.RequestSendMessageV2)-before)
 }
 
 // Proves that a message counts as bare exactly if it has no properties of its own, whichever field is set.
@@ -185,9 +186,9 @@ func TestAutoBatchRefused(t *testing.T) {
 	defer release()
 	first := sendEach(t, p, []string{"first"}, ToQueue(MessageQueue{Topic: "T", BrokerName: "broker-a"}))
 	<-held
-	b.setIntercept(func(req *protocol.Command) *protocol.Command {
+	b.setIntercept(func(req *codec.Command) *codec.Command {
 		if bytes.Contains(req.Body, []byte("m5")) {
-			return protocol.NewResponse(req, protocol.ResponseMessageIllegal, "not this one")
+			return codec.NewResponse(req, protocol.ResponseMessageIllegal, "not this one")
 		}
 		return nil
 	})
@@ -291,10 +292,10 @@ func TestAutoBatchPipelines(t *testing.T) {
 			release := sync.OnceFunc(func() { close(gate) })
 			defer release()
 			var batches atomic.Int32
-			b.setIntercept(func(req *protocol.Command) *protocol.Command {
+			b.setIntercept(func(req *codec.Command) *codec.Command {
 				<-gate
-				if protocol.RequestCode(req.Code) == protocol.RequestSendBatchMessage && batches.Add(1) == 2 {
-					return protocol.NewResponse(req, protocol.ResponseSystemBusy, "not now")
+				if codec.RequestCode(req.Code) == codec.RequestSendBatchMessage && batches.Add(1) == 2 {
+					return codec.NewResponse(req, protocol.ResponseSystemBusy, "not now")
 				}
 				return nil
 			})
@@ -462,9 +463,9 @@ func TestAutoBatchRetriesLite(t *testing.T) {
 		c := newFakeCluster(t, 1, "broker-a").createTopic("T", 1)
 		p := newProducer(t, c.client(), func(o *ProducerOptions) { o.AutoBatch = batching })
 		var sends atomic.Int32
-		c.broker("broker-a").setIntercept(func(req *protocol.Command) *protocol.Command {
-			if protocol.RequestCode(req.Code) == protocol.RequestSendMessageV2 && sends.Add(1)%2 == 1 {
-				return protocol.NewResponse(req, protocol.ResponseSystemBusy, "not now")
+		c.broker("broker-a").setIntercept(func(req *codec.Command) *codec.Command {
+			if codec.RequestCode(req.Code) == codec.RequestSendMessageV2 && sends.Add(1)%2 == 1 {
+				return codec.NewResponse(req, protocol.ResponseSystemBusy, "not now")
 			}
 			return nil
 		})

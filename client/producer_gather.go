@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -143,7 +144,7 @@ const maxWrapBytes = 32 << 10
 // wrap appends body in the format of a compression, as cheaply as possible. A batch has one flag for all its bodies.
 func wrap(dst, body []byte, c protocol.Compression) ([]byte, error) {
 	if c != protocol.CompressionZlib {
-		return protocol.Compress(dst, body, c)
+		return codec.Compress(dst, body, c)
 	}
 	// One final stored block (RFC 1950 and 1951). A zlib writer would take longer than all the rest of the send.
 	dst = append(dst, 0x78, 0x01, 0x01)

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -75,7 +76,7 @@ func TestAutoBatchLearnsLimit(t *testing.T) {
 		sendAll(t, p, "T", 0, 2)
 		queued := make(chan struct{})
 		var rejected atomic.Int32
-		b.setIntercept(func(req *protocol.Command) *protocol.Command {
+		b.setIntercept(func(req *codec.Command) *codec.Command {
 			<-queued
 			if len(req.Body) <= 64<<10 {
 				return nil
@@ -94,6 +95,6 @@ func TestAutoBatchLearnsLimit(t *testing.T) {
 		}
 		require.Len(t, b.all("T"), 2+len(all))
 		require.Positive(t, rejected.Load())
-		require.Less(t, b.count(protocol.RequestSendMessageV2)+b.count(protocol.RequestSendBatchMessage), 100)
+		require.Less(t, b.count(codec.RequestSendMessageV2)+b.count(codec.RequestSendBatchMessage), 100)
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -15,8 +16,8 @@ func TestContextEndsWaitForQuota(t *testing.T) {
 	c := newFakeCluster(t, 1, "broker-a").createTopic("T", 1)
 	p := newProducer(t, c.client())
 	rejected := make(chan struct{}, 1000)
-	c.broker("broker-a").setIntercept(func(req *protocol.Command) *protocol.Command {
-		if protocol.RequestCode(req.Code) != protocol.RequestSendMessageV2 {
+	c.broker("broker-a").setIntercept(func(req *codec.Command) *codec.Command {
+		if codec.RequestCode(req.Code) != codec.RequestSendMessageV2 {
 			return nil
 		}
 		rejected <- struct{}{}

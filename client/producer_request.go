@@ -4,12 +4,13 @@ import (
 	"sync"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
 // header returns the request header of a send to q.
-func (p *Producer) header(s *sending, q MessageQueue) *protocol.SendHeader {
-	return &protocol.SendHeader{
+func (p *Producer) header(s *sending, q MessageQueue) *codec.SendHeader {
+	return &codec.SendHeader{
 		ProducerGroup:         []byte(p.opt.Group),
 		Topic:                 []byte(s.msg.Topic),
 		DefaultTopic:          []byte(defaultTopic),
@@ -24,36 +25,36 @@ func (p *Producer) header(s *sending, q MessageQueue) *protocol.SendHeader {
 }
 
 // request returns the command that sends s to q.
-func (p *Producer) request(s *sending, q MessageQueue) *protocol.Command {
+func (p *Producer) request(s *sending, q MessageQueue) *codec.Command {
 	req := p.c.sendRequest(p.header(s, q), s.body)
 	if s.reply {
-		req.Code = int32(protocol.RequestSendReplyMessageV2)
+		req.Code = int32(codec.RequestSendReplyMessageV2)
 	}
 	return req
 }
 
-func sendCode(batch bool) protocol.RequestCode {
+func sendCode(batch bool) codec.RequestCode {
 	if batch {
-		return protocol.RequestSendBatchMessage
+		return codec.RequestSendBatchMessage
 	}
-	return protocol.RequestSendMessageV2
+	return codec.RequestSendMessageV2
 }
 
 // sendRequests keeps the memory of headers, whose growth would take a third of a synchronous send's time.
-var sendRequests = sync.Pool{New: func() any { return new(protocol.Command) }}
+var sendRequests = sync.Pool{New: func() any { return new(codec.Command) }}
 
 // recycle takes back a command of sendRequest. A call has encoded its request by the time it returns.
-func recycle(req *protocol.Command) {
+func recycle(req *codec.Command) {
 	req.Reset()
 	sendRequests.Put(req)
 }
 
 // sendRequest builds the command for a send: code 310 or 320, which every broker since 3.2 accepts.
-func (c *Client) sendRequest(h *protocol.SendHeader, body []byte) *protocol.Command {
-	req := sendRequests.Get().(*protocol.Command)
+func (c *Client) sendRequest(h *codec.SendHeader, body []byte) *codec.Command {
+	req := sendRequests.Get().(*codec.Command)
 	req.Code = int32(sendCode(h.Batch))
 	req.Language = protocol.Go
-	req.Version = protocol.Version
+	req.Version = codec.Version
 	req.Serialize = c.opt.Serialize
 	req.AddBytes("a", h.ProducerGroup)
 	req.AddBytes("b", h.Topic)

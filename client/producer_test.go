@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -89,7 +90,7 @@ func TestSendBatch(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, strings.Split(res.ID, ","), 10)
 	require.Len(t, strings.Split(res.OffsetID, ","), 10)
-	require.Equal(t, 1, c.broker("broker-a").count(protocol.RequestSendBatchMessage))
+	require.Equal(t, 1, c.broker("broker-a").count(codec.RequestSendBatchMessage))
 	stored := c.broker("broker-a").all("T")
 	require.Len(t, stored, 10)
 	for i, m := range stored {
@@ -144,7 +145,7 @@ func TestSendAsync(t *testing.T) {
 	p := newProducer(t, c.client(), func(o *ProducerOptions) { o.MaxInFlight = 4 })
 	var flying, most atomic.Int32
 	var inside atomic.Int32
-	c.broker("broker-a").setIntercept(func(*protocol.Command) *protocol.Command { return nil })
+	c.broker("broker-a").setIntercept(func(*codec.Command) *codec.Command { return nil })
 	var wg sync.WaitGroup
 	ids := sync.Map{}
 	for i := range 200 {
@@ -168,7 +169,7 @@ func TestSendAsync(t *testing.T) {
 	require.Equal(t, 200, n)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	c.broker("broker-a").setIntercept(func(req *protocol.Command) *protocol.Command { return silence(req, protocol.RequestSendMessageV2) })
+	c.broker("broker-a").setIntercept(func(req *codec.Command) *codec.Command { return silence(req, codec.RequestSendMessageV2) })
 	quick := newProducer(t, p.c, func(o *ProducerOptions) { o.Group, o.MaxInFlight, o.Timeout = "quick", 4, time.Second })
 	for range 4 {
 		require.NoError(t, quick.SendAsync(t.Context(), text("T", "x"), func(*SendResult, error) {}))
@@ -178,20 +179,20 @@ func TestSendAsync(t *testing.T) {
 }
 
 // silence never answers requests of a code.
-func silence(req *protocol.Command, code protocol.RequestCode) *protocol.Command {
-	if protocol.RequestCode(req.Code) != code {
+func silence(req *codec.Command, code codec.RequestCode) *codec.Command {
+	if codec.RequestCode(req.Code) != code {
 		return nil
 	}
-	return &protocol.Command{Code: never}
+	return &codec.Command{Code: never}
 }
 
 // answer refuses sends with a code and a remark.
-func answer(code protocol.ResponseCode, remark string) func(*protocol.Command) *protocol.Command {
-	return func(req *protocol.Command) *protocol.Command {
-		if protocol.RequestCode(req.Code) != protocol.RequestSendMessageV2 {
+func answer(code protocol.ResponseCode, remark string) func(*codec.Command) *codec.Command {
+	return func(req *codec.Command) *codec.Command {
+		if codec.RequestCode(req.Code) != codec.RequestSendMessageV2 {
 			return nil
 		}
-		resp := protocol.NewResponse(req, code, remark)
+		resp := codec.NewResponse(req, code, remark)
 		if code.Stored() {
 			resp.Add("msgId", "7F00000100002A9F0000000000000000")
 			resp.AddInt("queueId", 0)
@@ -215,25 +216,25 @@ func TestSendRetries(t *testing.T) {
 		}
 	}
 	c.broker("broker-b").setIntercept(answer(protocol.ResponseSystemBusy, "also no"))
-	before := a.count(protocol.RequestSendMessageV2) + c.broker("broker-b").count(protocol.RequestSendMessageV2)
+	before := a.count(codec.RequestSendMessageV2) + c.broker("broker-b").count(codec.RequestSendMessageV2)
 	_, err := p.Send(t.Context(), text("T", "x"))
 	code, _ := CodeOf(err)
 	require.Contains(t, []protocol.ResponseCode{protocol.ResponseSystemBusy, protocol.ResponseNoPermission}, code)
-	require.Equal(t, 3, a.count(protocol.RequestSendMessageV2)+c.broker("broker-b").count(protocol.RequestSendMessageV2)-before)
+	require.Equal(t, 3, a.count(codec.RequestSendMessageV2)+c.broker("broker-b").count(codec.RequestSendMessageV2)-before)
 
 	c.broker("broker-b").setIntercept(answer(protocol.ResponseMessageIllegal, "bad"))
 	a.setIntercept(answer(protocol.ResponseMessageIllegal, "bad"))
-	before = a.count(protocol.RequestSendMessageV2) + c.broker("broker-b").count(protocol.RequestSendMessageV2)
+	before = a.count(codec.RequestSendMessageV2) + c.broker("broker-b").count(codec.RequestSendMessageV2)
 	_, err = p.Send(t.Context(), text("T", "x"))
 	code, _ = CodeOf(err)
 	require.Equal(t, protocol.ResponseMessageIllegal, code)
-	require.Equal(t, 1, a.count(protocol.RequestSendMessageV2)+c.broker("broker-b").count(protocol.RequestSendMessageV2)-before)
+	require.Equal(t, 1, a.count(codec.RequestSendMessageV2)+c.broker("broker-b").count(codec.RequestSendMessageV2)-before)
 
 	a.setIntercept(answer(protocol.ResponseSystemBusy, "no"))
-	before = a.count(protocol.RequestSendMessageV2)
+	before = a.count(codec.RequestSendMessageV2)
 	_, err = p.Send(t.Context(), text("T", "x"), ToQueue(MessageQueue{Topic: "T", BrokerName: "broker-a"}))
 	require.Error(t, err)
-	require.Equal(t, 1, a.count(protocol.RequestSendMessageV2)-before, "a chosen queue is not left")
+	require.Equal(t, 1, a.count(codec.RequestSendMessageV2)-before, "a chosen queue is not left")
 }
 
 // Proves which errors mean that the message may be stored all the same.
@@ -261,7 +262,7 @@ func TestSendUnknownOutcome(t *testing.T) {
 	b.setIntercept(answer(protocol.ResponseSystemError, "before the append"))
 	_, err = p.Send(t.Context(), text("T", "x"))
 	require.False(t, unknown(err), "%v", err)
-	b.setIntercept(func(req *protocol.Command) *protocol.Command { return silence(req, protocol.RequestSendMessageV2) })
+	b.setIntercept(func(req *codec.Command) *codec.Command { return silence(req, codec.RequestSendMessageV2) })
 	quick := newProducer(t, cl, func(o *ProducerOptions) { o.Group, o.Retries, o.Timeout = "quick", -1, 100*time.Millisecond })
 	_, err = p.Queues(t.Context(), "T") // the quick one needs no time for the route
 	require.NoError(t, err)
@@ -283,14 +284,14 @@ func TestSendKeepsTheUnknownOutcome(t *testing.T) {
 	c := newFakeCluster(t, 1, "broker-a", "broker-b").createTopic("T", 1)
 	p := newProducer(t, c.client(), func(o *ProducerOptions) { o.Retries = 1; o.AttemptTimeout = 3 * time.Second })
 	var sends atomic.Int32
-	hook := func(req *protocol.Command) *protocol.Command {
-		if protocol.RequestCode(req.Code) != protocol.RequestSendMessageV2 {
+	hook := func(req *codec.Command) *codec.Command {
+		if codec.RequestCode(req.Code) != codec.RequestSendMessageV2 {
 			return nil
 		}
 		if sends.Add(1) == 1 {
-			return &protocol.Command{Code: never}
+			return &codec.Command{Code: never}
 		}
-		return protocol.NewResponse(req, protocol.ResponseMessageIllegal, "no")
+		return codec.NewResponse(req, protocol.ResponseMessageIllegal, "no")
 	}
 	c.broker("broker-a").setIntercept(hook)
 	c.broker("broker-b").setIntercept(hook)
@@ -311,20 +312,20 @@ func TestSendFollowsLeaderHint(t *testing.T) {
 	addr := leader.broker("broker-a").addr.String()
 	_, err := p.Send(t.Context(), text("T", "before"))
 	require.NoError(t, err)
-	old.setIntercept(func(req *protocol.Command) *protocol.Command {
-		if protocol.RequestCode(req.Code) == protocol.RequestHeartBeat {
+	old.setIntercept(func(req *codec.Command) *codec.Command {
+		if codec.RequestCode(req.Code) == codec.RequestHeartBeat {
 			return nil
 		}
-		resp := protocol.NewResponse(req, protocol.ResponseServiceNotAvailable, "not the leader")
+		resp := codec.NewResponse(req, protocol.ResponseServiceNotAvailable, "not the leader")
 		resp.Add("leaderAddr", addr)
 		return resp
 	})
 	_, err = p.Send(t.Context(), text("T", "1"))
 	require.NoError(t, err)
-	sends := old.count(protocol.RequestSendMessageV2)
+	sends := old.count(codec.RequestSendMessageV2)
 	_, err = p.Send(t.Context(), text("T", "2"))
 	require.NoError(t, err)
-	require.Equal(t, sends, old.count(protocol.RequestSendMessageV2))
+	require.Equal(t, sends, old.count(codec.RequestSendMessageV2))
 	require.Len(t, leader.broker("broker-a").all("T"), 2)
 	o, err := cl.MaxOffset(t.Context(), MessageQueue{Topic: "T", BrokerName: "broker-a"})
 	require.NoError(t, err)
@@ -468,16 +469,16 @@ func TestHeartbeatsToAStoppingBroker(t *testing.T) {
 	require.NoError(t, err)
 
 	beats := make(chan time.Time, 1000)
-	c.broker("broker-a").setIntercept(func(req *protocol.Command) *protocol.Command {
-		if protocol.RequestCode(req.Code) != protocol.RequestHeartBeat {
+	c.broker("broker-a").setIntercept(func(req *codec.Command) *codec.Command {
+		if codec.RequestCode(req.Code) != codec.RequestHeartBeat {
 			return nil
 		}
 		select {
 		case beats <- time.Now():
 		default:
 		}
-		resp := protocol.NewResponse(req, protocol.ResponseServiceNotAvailable, "shutting down")
-		resp.Add(protocol.ExtClosing, "true")
+		resp := codec.NewResponse(req, protocol.ResponseServiceNotAvailable, "shutting down")
+		resp.Add(codec.ExtClosing, "true")
 		return resp
 	})
 	<-beats

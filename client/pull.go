@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/withheld"
 	"rmq/remoting/protocol"
 )
@@ -175,7 +176,7 @@ func (c *Client) pullOnce(ctx context.Context, r *pullRequest) (*PullResult, err
 }
 
 // pullCommands recycles requests with the memory of their fields.
-var pullCommands = sync.Pool{New: func() any { return new(protocol.Command) }}
+var pullCommands = sync.Pool{New: func() any { return new(codec.Command) }}
 
 // sendPull sends r to the broker with the given address and id, and returns its raw answer.
 func (c *Client) sendPull(
@@ -183,22 +184,22 @@ func (c *Client) sendPull(
 	addr string,
 	r *pullRequest,
 	id int64,
-) (*protocol.Command, error) {
+) (*codec.Command, error) {
 	flags := int32(0)
 	if r.suspend > 0 {
-		flags |= protocol.PullSuspend
+		flags |= codec.PullSuspend
 	}
 	if r.carrySub {
-		flags |= protocol.PullSubscription
+		flags |= codec.PullSubscription
 	}
 	if r.hasOffset && id == protocol.MasterID {
-		flags |= protocol.PullCommitOffset
+		flags |= codec.PullCommitOffset
 	}
 
-	req := pullCommands.Get().(*protocol.Command)
+	req := pullCommands.Get().(*codec.Command)
 	defer pullCommands.Put(req)
 	req.Reset()
-	req.Code, req.Language, req.Version = int32(protocol.RequestPullMessage), protocol.Go, protocol.Version
+	req.Code, req.Language, req.Version = int32(codec.RequestPullMessage), protocol.Go, codec.Version
 	req.Serialize = c.opt.Serialize
 	req.Add("consumerGroup", r.group)
 	req.Add("topic", r.queue.Topic)
@@ -246,7 +247,7 @@ func (c *Client) sendPull(
 }
 
 // parsePull decodes the answer to r.
-func parsePull(resp *protocol.Command, r *pullRequest) (*PullResult, error) {
+func parsePull(resp *codec.Command, r *pullRequest) (*PullResult, error) {
 	res := &PullResult{}
 	switch protocol.ResponseCode(resp.Code) {
 	case protocol.ResponseSuccess:
@@ -261,8 +262,8 @@ func parsePull(resp *protocol.Command, r *pullRequest) (*PullResult, error) {
 		return nil, resp.Err()
 	}
 
-	var h protocol.PullResponse
-	if err := protocol.ParsePullResponse(resp, &h); err != nil {
+	var h codec.PullResponse
+	if err := codec.ParsePullResponse(resp, &h); err != nil {
 		return nil, err
 	}
 	res.Next = h.NextBeginOffset

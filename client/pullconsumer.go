@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"rmq/internal/base/run"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -791,8 +792,8 @@ func (p *PullConsumer) subscriptions() []*subscription {
 	return slices.Collect(maps.Values(p.subs))
 }
 
-func (p *PullConsumer) heartbeat() protocol.ConsumerData {
-	return consumerData(p.opt.Group, protocol.ConsumeActively, Clustering, p.opt.From, p.subscriptions())
+func (p *PullConsumer) heartbeat() codec.ConsumerData {
+	return consumerData(p.opt.Group, codec.ConsumeActively, Clustering, p.opt.From, p.subscriptions())
 }
 
 func (p *PullConsumer) reset(_ context.Context, topic string, offsets map[MessageQueue]int64) {
@@ -815,14 +816,14 @@ func (p *PullConsumer) offsets(topic string) map[MessageQueue]int64 {
 	return out
 }
 
-func (p *PullConsumer) runningInfo() *protocol.ConsumerRunningInfo {
-	properties := p.c.properties(protocol.ConsumeActively, false, 0, p.since.UnixMilli())
+func (p *PullConsumer) runningInfo() *codec.ConsumerRunningInfo {
+	properties := p.c.properties(codec.ConsumeActively, false, 0, p.since.UnixMilli())
 	info := newRunningInfo(properties, p.subscriptions(), p.stats.table(time.Now()))
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for q, f := range p.queues {
-		i := protocol.ProcessQueueInfo{
+		i := codec.ProcessQueueInfo{
 			CommitOffset:   f.pos,
 			CachedMsgCount: int32(f.ahead.count),
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -113,9 +114,9 @@ func TestPullSubscribe(t *testing.T) {
 	p := newPuller(t, c.client(), manual)
 	require.NoError(t, p.Subscribe(t.Context(), "T", Tags("a")))
 	require.ElementsMatch(t, []string{"0", "2"}, poll(t, p, 2))
-	require.Zero(t, c.broker("broker-a").count(protocol.RequestUpdateConsumerOffset))
+	require.Zero(t, c.broker("broker-a").count(codec.RequestUpdateConsumerOffset))
 	require.NoError(t, p.Commit(t.Context()))
-	require.NotZero(t, c.broker("broker-a").count(protocol.RequestUpdateConsumerOffset))
+	require.NotZero(t, c.broker("broker-a").count(codec.RequestUpdateConsumerOffset))
 	p2 := newPuller(t, c.client(), manual)
 	require.NoError(t, p2.Subscribe(t.Context(), "T", Tags("a")))
 	require.Eventually(t, func() bool { return len(p.Assigned()) == 2 && len(p2.Assigned()) == 2 }, patience, time.Millisecond)
@@ -172,8 +173,8 @@ func TestPullSubscribeAgain(t *testing.T) {
 // Proves that a pull consumer returns to the master when the slave that it was sent to fails.
 func TestPullReturnsToMaster(t *testing.T) {
 	c, _, _, slave := twoNodes(t, "follower")
-	slave.setIntercept(func(req *protocol.Command) *protocol.Command {
-		return protocol.NewResponse(req, protocol.ResponseSystemError, "it fails")
+	slave.setIntercept(func(req *codec.Command) *codec.Command {
+		return codec.NewResponse(req, protocol.ResponseSystemError, "it fails")
 	})
 	_, err := newProducer(t, c.client()).Send(t.Context(), text("T", "there"))
 	require.NoError(t, err)

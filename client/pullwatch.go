@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"rmq/internal/base/run"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -154,9 +155,9 @@ func (c *Client) watchHeld(ctx context.Context) error {
 func (c *Client) askHolder(ctx context.Context, h *holder) {
 	received := c.link(h.addr).received()
 	ask, cancel := context.WithTimeout(ctx, c.opt.LeaderProbe)
-	req := &protocol.RuntimeInfoHeader{RoleOnly: true}
-	resp, err := c.call(ask, h.addr, protocol.RequestGetBrokerRuntimeInfo, req, nil)
-	info, err := decode[protocol.KVTable](resp, err)
+	req := &codec.RuntimeInfoHeader{RoleOnly: true}
+	resp, err := c.call(ask, h.addr, codec.RequestGetBrokerRuntimeInfo, req, nil)
+	info, err := decode[codec.KVTable](resp, err)
 	cancel()
 	if errors.Is(err, context.DeadlineExceeded) && c.link(h.addr).received() != received {
 		return // the response waits on a slow link

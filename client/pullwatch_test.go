@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/base/run"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -16,17 +17,17 @@ import (
 // if that is nil; other, which says role, has a message.
 func holdingGroup(t *testing.T, table *atomic.Pointer[map[string]string], role string) (cl *Client, first, other *fakeBroker) {
 	c, rest, first, other := twoNodes(t, role)
-	first.setIntercept(func(req *protocol.Command) *protocol.Command {
-		switch protocol.RequestCode(req.Code) {
-		case protocol.RequestPullMessage:
-			return protocol.NewResponse(req, never, "")
-		case protocol.RequestGetBrokerRuntimeInfo:
+	first.setIntercept(func(req *codec.Command) *codec.Command {
+		switch codec.RequestCode(req.Code) {
+		case codec.RequestPullMessage:
+			return codec.NewResponse(req, never, "")
+		case codec.RequestGetBrokerRuntimeInfo:
 			if says := table.Load(); says != nil && (*says)["replicationRole"] == "leader" && req.GetString("roleOnly") == "true" {
-				return replyBody(req, protocol.KVTable{}) // as brokers of ours do
+				return replyBody(req, codec.KVTable{}) // as brokers of ours do
 			} else if says != nil {
-				return replyBody(req, protocol.KVTable{Table: *says})
+				return replyBody(req, codec.KVTable{Table: *says})
 			}
-			return protocol.NewResponse(req, never, "")
+			return codec.NewResponse(req, never, "")
 		}
 		return nil
 	})
@@ -58,7 +59,7 @@ func TestHeldPullMoves(t *testing.T) {
 			require.NoError(t, err)
 			require.Len(t, res.Messages, 1)
 			require.Equal(t, "there", string(res.Messages[0].Body))
-			require.Equal(t, 1, first.count(protocol.RequestPullMessage))
+			require.Equal(t, 1, first.count(codec.RequestPullMessage))
 		})
 	}
 }
@@ -75,7 +76,7 @@ func TestConsumerLeavesFrozenLeader(t *testing.T) {
 	require.NoError(t, p.Subscribe("T", Expression{}))
 	require.NoError(t, p.Start(t.Context()))
 	require.Equal(t, "there", <-got)
-	require.Positive(t, first.count(protocol.RequestPullMessage))
+	require.Positive(t, first.count(codec.RequestPullMessage))
 }
 
 // Proves that a held pull moves as soon as the client knows of another leader, by a hint or by a route.
@@ -90,7 +91,7 @@ func TestHeldPullFollowsRoute(t *testing.T) {
 				found <- err
 				return nil
 			})
-			require.Eventually(t, func() bool { return first.count(protocol.RequestPullMessage) == 1 }, patience, time.Millisecond)
+			require.Eventually(t, func() bool { return first.count(codec.RequestPullMessage) == 1 }, patience, time.Millisecond)
 			if by == "hint" {
 				cl.routes.setLeader("broker-a", other.addr.String())
 			} else {
@@ -126,14 +127,14 @@ func TestHeldPullStays(t *testing.T) {
 				return nil
 			})
 			require.Eventually(t, func() bool {
-				return first.count(protocol.RequestPullMessage) == 1 && (c.probe < 0 || first.count(protocol.RequestGetBrokerRuntimeInfo) >= 2)
+				return first.count(codec.RequestPullMessage) == 1 && (c.probe < 0 || first.count(codec.RequestGetBrokerRuntimeInfo) >= 2)
 			}, patience, time.Millisecond)
 			cancel()
 			require.ErrorIs(t, <-ended, context.Canceled)
 			require.NoError(t, puller.Wait())
-			require.Zero(t, other.count(protocol.RequestPullMessage))
-			require.Equal(t, 1, first.count(protocol.RequestPullMessage))
-			require.Equal(t, c.probe < 0, first.count(protocol.RequestGetBrokerRuntimeInfo) == 0)
+			require.Zero(t, other.count(codec.RequestPullMessage))
+			require.Equal(t, 1, first.count(codec.RequestPullMessage))
+			require.Equal(t, c.probe < 0, first.count(codec.RequestGetBrokerRuntimeInfo) == 0)
 		})
 	}
 }
@@ -141,10 +142,10 @@ func TestHeldPullStays(t *testing.T) {
 // Proves that pulls at a slave that says nothing end with an error, so that the consumer goes to the master.
 func TestHeldPullLeavesSilentSlave(t *testing.T) {
 	cl, _, other := holdingGroup(t, says("leader"), "follower")
-	other.setIntercept(func(req *protocol.Command) *protocol.Command {
-		switch protocol.RequestCode(req.Code) {
-		case protocol.RequestPullMessage, protocol.RequestGetBrokerRuntimeInfo:
-			return protocol.NewResponse(req, never, "")
+	other.setIntercept(func(req *codec.Command) *codec.Command {
+		switch codec.RequestCode(req.Code) {
+		case codec.RequestPullMessage, codec.RequestGetBrokerRuntimeInfo:
+			return codec.NewResponse(req, never, "")
 		}
 		return nil
 	})
@@ -166,11 +167,11 @@ func TestOffsetsFollowLeader(t *testing.T) {
 	cl.routes.setLeader("broker-a", other.addr.String())
 	require.NoError(t, s.persist(t.Context(), false, theQueue))
 	require.Eventually(t, func() bool { return other.committed("g", theQueue) == 5 }, patience, time.Millisecond)
-	had := other.count(protocol.RequestUpdateConsumerOffset)
+	had := other.count(codec.RequestUpdateConsumerOffset)
 	require.NoError(t, s.persist(t.Context(), false, theQueue))
 	_, err = cl.CommittedOffset(t.Context(), "g", theQueue)
 	require.NoError(t, err) // it has been served after whatever came before it
-	require.Equal(t, had, other.count(protocol.RequestUpdateConsumerOffset), "it is told once")
+	require.Equal(t, had, other.count(codec.RequestUpdateConsumerOffset), "it is told once")
 }
 
 // Proves that a pull of a master that is gone goes at once to the node of its group that leads, and, where none does, to a

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -267,8 +268,8 @@ func TestDecodeMessages(t *testing.T) {
 			Body: sent.Body, Properties: props, ReconsumeTimes: 2,
 		}
 		if how != 0 {
-			m.SysFlag = message.SysFlag(how.SysFlag(0))
-			m.Body, err = protocol.Compress(nil, sent.Body, how)
+			m.SysFlag = message.SysFlag(codec.CompressedFlag(how, 0))
+			m.Body, err = codec.Compress(nil, sent.Body, how)
 			require.NoError(t, err)
 		}
 		start := len(log)
@@ -459,7 +460,7 @@ func TestConsumeStats(t *testing.T) {
 	s.consumed("T", 29, 10*time.Millisecond, nil, now.Add(31*time.Second))
 	s.consumed("T", 1, 20*time.Millisecond, ErrClosed, now.Add(31*time.Second))
 	got := s.table(now.Add(40 * time.Second))["T"]
-	require.Equal(t, protocol.ConsumeStatus{PullRT: 6, PullTPS: 30.0 / 40, ConsumeRT: 15, ConsumeOKTPS: 29.0 / 40, ConsumeFailedTPS: 1.0 / 40, ConsumeFailedMsgs: 1}, got)
+	require.Equal(t, codec.ConsumeStatus{PullRT: 6, PullTPS: 30.0 / 40, ConsumeRT: 15, ConsumeOKTPS: 29.0 / 40, ConsumeFailedTPS: 1.0 / 40, ConsumeFailedMsgs: 1}, got)
 	require.Zero(t, s.table(now.Add(5 * time.Minute))["T"].PullTPS)
 }
 

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"rmq/internal/base/run"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -287,7 +288,7 @@ func (c *Client) checkExpressions(ctx context.Context, group string, subs []*sub
 			continue
 		}
 
-		body := protocol.EncodeBody(protocol.CheckClientConfigBody{
+		body := codec.EncodeBody(codec.CheckClientConfigBody{
 			ClientID:         c.id,
 			Group:            group,
 			SubscriptionData: s.data,
@@ -296,7 +297,7 @@ func (c *Client) checkExpressions(ctx context.Context, group string, subs []*sub
 		round, enough := context.WithCancelCause(ctx)
 		err := inParallel(ctx, r.data.BrokerDatas, func(b protocol.BrokerData) error {
 			addr, _ := c.routes.replica(b.BrokerName, protocol.MasterID)
-			resp, err := c.call(round, addr, protocol.RequestCheckClientConfig, nil, body)
+			resp, err := c.call(round, addr, codec.RequestCheckClientConfig, nil, body)
 			if resp != nil {
 				enough(cmp.Or(err, errAccepted))
 			}
@@ -383,18 +384,18 @@ func (p *PushConsumer) subscriptions() []*subscription {
 	return slices.Collect(maps.Values(p.subs))
 }
 
-func (p *PushConsumer) heartbeat() protocol.ConsumerData {
-	return consumerData(p.opt.Group, protocol.ConsumePassively, p.opt.Model, p.opt.From, p.subscriptions())
+func (p *PushConsumer) heartbeat() codec.ConsumerData {
+	return consumerData(p.opt.Group, codec.ConsumePassively, p.opt.Model, p.opt.From, p.subscriptions())
 }
 
-// consumerData returns a consumer's part of a heartbeat. kind is protocol.ConsumeActively or ConsumePassively.
+// consumerData returns a consumer's part of a heartbeat. kind is codec.ConsumeActively or ConsumePassively.
 func consumerData(
 	group, kind string,
 	model MessageModel,
 	from ConsumeFrom,
 	subs []*subscription,
-) protocol.ConsumerData {
-	d := protocol.ConsumerData{
+) codec.ConsumerData {
+	d := codec.ConsumerData{
 		GroupName:           group,
 		ConsumeType:         kind,
 		MessageModel:        model.String(),

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -147,7 +148,7 @@ func (p *PushConsumer) maxReconsume() int {
 // giveBack has m delivered again after a delay. The broker copies it to the group's retry topic, or to the dead
 // letter queue after too many attempts. If the broker cannot do that, giveBack sends a copy to the retry topic itself.
 func (p *PushConsumer) giveBack(ctx context.Context, m *MessageExt, level int) bool {
-	h := &protocol.SendBackHeader{
+	h := &codec.SendBackHeader{
 		Offset:            m.CommitLogOffset,
 		Group:             p.opt.Group,
 		DelayLevel:        int32(level),
@@ -157,7 +158,7 @@ func (p *PushConsumer) giveBack(ctx context.Context, m *MessageExt, level int) b
 	}
 	err := errSilent
 	if !p.c.isSilent(m.Queue.BrokerName) { // or the wait would occupy one handler after the other
-		_, err = p.c.callMaster(ctx, m.Queue.BrokerName, protocol.RequestConsumerSendMsgBack, h, nil)
+		_, err = p.c.callMaster(ctx, m.Queue.BrokerName, codec.RequestConsumerSendMsgBack, h, nil)
 	}
 	if err == nil {
 		return true
@@ -224,7 +225,7 @@ func (p *PushConsumer) resend(ctx context.Context, m *MessageExt, level, maxTime
 		if !responds(q.BrokerName) {
 			return errSilent
 		}
-		h := &protocol.SendHeader{
+		h := &codec.SendHeader{
 			ProducerGroup:         []byte(innerGroup),
 			Topic:                 []byte(topic),
 			DefaultTopic:          []byte(defaultTopic),
@@ -253,7 +254,7 @@ func (p *PushConsumer) resendTo(
 	ctx context.Context,
 	q MessageQueue,
 	m *MessageExt,
-	h *protocol.SendHeader,
+	h *codec.SendHeader,
 ) error {
 	addr, err := p.c.masterOf(ctx, q.BrokerName)
 	if err != nil {

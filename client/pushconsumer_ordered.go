@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // consumeInOrder gives the messages of one queue to the handler in order, while the queue is locked for this
@@ -155,7 +155,7 @@ func (p *PushConsumer) keepLocks(ctx context.Context) error {
 func (c *Client) lock(ctx context.Context, group string, queues []MessageQueue) (locked []MessageQueue) {
 	var mu sync.Mutex
 	err := eachBroker(ctx, queues, func(_ string, queues []MessageQueue) error {
-		got, err := decode[protocol.LockBatchResponseBody](c.callLocks(ctx, protocol.RequestLockBatchMQ, group, queues))
+		got, err := decode[codec.LockBatchResponseBody](c.callLocks(ctx, codec.RequestLockBatchMQ, group, queues))
 		if err == nil {
 			mu.Lock()
 			defer mu.Unlock()
@@ -173,7 +173,7 @@ func (c *Client) lock(ctx context.Context, group string, queues []MessageQueue) 
 func (c *Client) unlock(ctx context.Context, group string, queues []MessageQueue) (left []MessageQueue) {
 	var mu sync.Mutex
 	err := eachBroker(ctx, queues, func(_ string, queues []MessageQueue) error {
-		_, err := c.callLocks(ctx, protocol.RequestUnlockBatchMQ, group, queues)
+		_, err := c.callLocks(ctx, codec.RequestUnlockBatchMQ, group, queues)
 		if err != nil {
 			mu.Lock()
 			defer mu.Unlock()
@@ -188,11 +188,11 @@ func (c *Client) unlock(ctx context.Context, group string, queues []MessageQueue
 }
 
 // callLocks locks or unlocks queues of one broker.
-func (c *Client) callLocks(ctx context.Context, code protocol.RequestCode, group string, queues []MessageQueue) (*protocol.Command, error) {
+func (c *Client) callLocks(ctx context.Context, code codec.RequestCode, group string, queues []MessageQueue) (*codec.Command, error) {
 	broker := queues[0].BrokerName
 	if c.isSilent(broker) {
 		return nil, fmt.Errorf("broker %s: %w", broker, errSilent)
 	}
-	body := protocol.EncodeBody(protocol.LockBatchBody{ClientID: c.id, ConsumerGroup: group, MQSet: queues})
+	body := codec.EncodeBody(codec.LockBatchBody{ClientID: c.id, ConsumerGroup: group, MQSet: queues})
 	return c.callMaster(ctx, broker, code, nil, body)
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -44,12 +45,12 @@ func (p *PushConsumer) assignedQueues() []*assignedQueue {
 }
 
 // runningInfo returns the state of the consumer for operators (code 307).
-func (p *PushConsumer) runningInfo() *protocol.ConsumerRunningInfo {
+func (p *PushConsumer) runningInfo() *codec.ConsumerRunningInfo {
 	p.mu.Lock()
 	started := p.started
 	p.mu.Unlock()
 
-	properties := p.c.properties(protocol.ConsumePassively, p.opt.Ordered, p.opt.Concurrency, started.UnixMilli())
+	properties := p.c.properties(codec.ConsumePassively, p.opt.Ordered, p.opt.Concurrency, started.UnixMilli())
 	info := newRunningInfo(properties, p.subscriptions(), p.stats.table(time.Now()))
 	for _, aq := range p.assignedQueues() {
 		q := aq.pq.info(time.Now())
@@ -63,13 +64,13 @@ func (p *PushConsumer) runningInfo() *protocol.ConsumerRunningInfo {
 func newRunningInfo(
 	properties map[string]string,
 	subs []*subscription,
-	status map[string]protocol.ConsumeStatus,
-) *protocol.ConsumerRunningInfo {
-	info := &protocol.ConsumerRunningInfo{
+	status map[string]codec.ConsumeStatus,
+) *codec.ConsumerRunningInfo {
+	info := &codec.ConsumerRunningInfo{
 		Properties:       properties,
 		SubscriptionSet:  []protocol.SubscriptionData{},
-		MQTable:          map[MessageQueue]protocol.ProcessQueueInfo{},
-		MQPopTable:       map[MessageQueue]protocol.PopProcessQueueInfo{},
+		MQTable:          map[MessageQueue]codec.ProcessQueueInfo{},
+		MQPopTable:       map[MessageQueue]codec.PopProcessQueueInfo{},
 		StatusTable:      status,
 		UserConsumerInfo: map[string]string{},
 	}
@@ -80,11 +81,11 @@ func newRunningInfo(
 }
 
 // info returns the state of the queue for operators, except for the offset to commit.
-func (p *processQueue) info(now time.Time) protocol.ProcessQueueInfo {
+func (p *processQueue) info(now time.Time) codec.ProcessQueueInfo {
 	locked := p.locked(now)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	i := protocol.ProcessQueueInfo{
+	i := codec.ProcessQueueInfo{
 		CachedMsgCount:       int32(p.count),
 		CachedMsgSizeInMiB:   int32(p.bytes >> 20),
 		Locked:               locked,

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/base/run"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -209,9 +210,9 @@ func TestPushRetryError(t *testing.T) {
 func TestPushResendsWhatIsNotTakenBack(t *testing.T) {
 	c := newFakeCluster(t, 1, "broker-a").createTopic("T", 1)
 	b := c.broker("broker-a")
-	b.setIntercept(func(req *protocol.Command) *protocol.Command {
-		if protocol.RequestCode(req.Code) == protocol.RequestConsumerSendMsgBack {
-			return protocol.NewResponse(req, protocol.ResponseSystemError, "no")
+	b.setIntercept(func(req *codec.Command) *codec.Command {
+		if codec.RequestCode(req.Code) == codec.RequestConsumerSendMsgBack {
+			return codec.NewResponse(req, protocol.ResponseSystemError, "no")
 		}
 		return nil
 	})
@@ -359,8 +360,8 @@ func TestPushOrderedUnlocksLater(t *testing.T) {
 	var refused atomic.Int32
 	b := c.broker("broker-a")
 	b.mu.Lock()
-	b.intercept = func(req *protocol.Command) *protocol.Command {
-		if protocol.RequestCode(req.Code) == protocol.RequestUnlockBatchMQ && refused.Add(1) == 1 {
+	b.intercept = func(req *codec.Command) *codec.Command {
+		if codec.RequestCode(req.Code) == codec.RequestUnlockBatchMQ && refused.Add(1) == 1 {
 			return refuse(req, protocol.ResponseSystemBusy, "not now")
 		}
 		return nil
@@ -385,8 +386,8 @@ func TestPushBroadcast(t *testing.T) {
 	startConsumer(t, c.client(named("two")), "T", Expression{}, s2.handle, broadcast)
 	require.Equal(t, want, sorted(s1.wait(t, 10)))
 	require.Equal(t, want, sorted(s2.wait(t, 10)))
-	require.Zero(t, c.broker("broker-a").count(protocol.RequestConsumerSendMsgBack))
-	require.Zero(t, c.broker("broker-a").count(protocol.RequestUpdateConsumerOffset))
+	require.Zero(t, c.broker("broker-a").count(codec.RequestConsumerSendMsgBack))
+	require.Zero(t, c.broker("broker-a").count(codec.RequestUpdateConsumerOffset))
 	require.NoError(t, p1.Close(t.Context()))
 	more := sendAll(t, prod, "T", 10, 14)
 	s3 := newSink(nil)

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -29,7 +30,7 @@ func drawResponse(t *rapid.T, next *int64) (body []byte) {
 		var err error
 		if rapid.IntRange(0, rare).Draw(t, "compressed") == rare {
 			m.SysFlag = message.FlagCompressed
-			m.Body, err = protocol.Compress(nil, m.Body, protocol.CompressionZlib)
+			m.Body, err = codec.Compress(nil, m.Body, protocol.CompressionZlib)
 			require.NoError(t, err)
 		}
 		at := len(body)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -46,10 +47,10 @@ func (c *Client) groupMembers(ctx context.Context, r *topicRoute, group string) 
 			continue
 		}
 
-		h := &protocol.ConsumerGroupHeader{ConsumerGroup: group}
-		resp, callErr := c.call(ctx, addr, protocol.RequestGetConsumerListByGroup, h, nil)
-		var list *protocol.GetConsumerListResponseBody
-		list, err = decode[protocol.GetConsumerListResponseBody](resp, callErr)
+		h := &codec.ConsumerGroupHeader{ConsumerGroup: group}
+		resp, callErr := c.call(ctx, addr, codec.RequestGetConsumerListByGroup, h, nil)
+		var list *codec.GetConsumerListResponseBody
+		list, err = decode[codec.GetConsumerListResponseBody](resp, callErr)
 		if err == nil && !slices.Contains(list.ConsumerIDList, c.id) {
 			// It has restarted, or missed a heartbeat. Its list would take the queues of all other brokers away.
 			err = fmt.Errorf("broker %s does not list this client yet", b.BrokerName)

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Recall takes back a message that was sent with DeliverAt and is not due yet. handle comes from its [SendResult].
@@ -26,11 +26,11 @@ func (p *Producer) Recall(ctx context.Context, topic, handle string) error {
 	}
 
 	brokerName := fields[2]
-	h := &protocol.RecallMessageHeader{
+	h := &codec.RecallMessageHeader{
 		Group:  p.opt.Group,
 		Topic:  topic,
 		Handle: handle,
 	}
-	_, err = p.c.callMaster(ctx, brokerName, protocol.RequestRecallMessage, h, nil)
+	_, err = p.c.callMaster(ctx, brokerName, codec.RequestRecallMessage, h, nil)
 	return err
 }

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -130,10 +131,10 @@ func (p *Producer) Reply(ctx context.Context, m *MessageExt, body []byte) error 
 }
 
 // takeReply hands a reply to the call of Request that waits for it. It drops a reply that comes too late.
-func (c *Client) takeReply(conn *remoting.Conn, req *protocol.Command) {
-	var h protocol.PushReplyHeader
-	if err := protocol.DecodeExt(req, &h); err != nil {
-		conn.Reply(req, protocol.NewResponse(req, protocol.ResponseSystemError, err.Error()))
+func (c *Client) takeReply(conn *remoting.Conn, req *codec.Command) {
+	var h codec.PushReplyHeader
+	if err := codec.DecodeExt(req, &h); err != nil {
+		conn.Reply(req, codec.NewResponse(req, protocol.ResponseSystemError, err.Error()))
 		return
 	}
 
@@ -157,5 +158,5 @@ func (c *Client) takeReply(conn *remoting.Conn, req *protocol.Command) {
 	if w, ok := c.waiting.LoadAndDelete(m.Property(propCorrelation)); ok {
 		w.(chan *MessageExt) <- m
 	}
-	conn.Reply(req, protocol.NewResponse(req, protocol.ResponseSuccess, ""))
+	conn.Reply(req, codec.NewResponse(req, protocol.ResponseSuccess, ""))
 }

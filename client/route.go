@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -253,7 +254,7 @@ func (t *routeTable) lock(topic string) gate {
 
 // fetchRoute gets a route from a name server. It returns [ErrNoRoute] if there is none.
 func (c *Client) fetchRoute(ctx context.Context, topic string) (*protocol.TopicRouteData, error) {
-	h := &protocol.GetRouteInfoHeader{
+	h := &codec.GetRouteInfoHeader{
 		Topic:                  topic,
 		AcceptStandardJSONOnly: ptr(true),
 		FollowsLeader:          ptr(true),
@@ -263,7 +264,7 @@ func (c *Client) fetchRoute(ctx context.Context, topic string) (*protocol.TopicR
 		h.ZoneName = c.opt.Zone
 		h.ZoneMode = ptr(true)
 	}
-	resp, err := c.callNameServer(ctx, protocol.RequestGetRouteInfoByTopic, h, nil)
+	resp, err := c.callNameServer(ctx, codec.RequestGetRouteInfoByTopic, h, nil)
 	if hasCode(err, protocol.ResponseTopicNotExist) {
 		return nil, fmt.Errorf("topic %s: %w", topic, ErrNoRoute)
 	}

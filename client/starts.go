@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -172,8 +173,8 @@ func (s *starts) anyStored(ctx context.Context, queues []MessageQueue) bool {
 	var stored atomic.Bool
 	_ = s.c.tryQueues(ctx, queues, func(ctx context.Context, q MessageQueue) error { // none fails
 		query := func(id int32) error {
-			h := &protocol.QueryOffsetHeader{ConsumerGroup: s.group, Topic: q.Topic, QueueID: id, SetZeroIfNotFound: ptr(false)}
-			_, err := s.c.callReplica(ctx, q, protocol.RequestQueryConsumerOffset, h)
+			h := &codec.QueryOffsetHeader{ConsumerGroup: s.group, Topic: q.Topic, QueueID: id, SetZeroIfNotFound: ptr(false)}
+			_, err := s.c.callReplica(ctx, q, codec.RequestQueryConsumerOffset, h)
 			return err
 		}
 		if query(q.QueueID) == nil && hasCode(query(noQueue), protocol.ResponseQueryNotFound) {

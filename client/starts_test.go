@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -39,8 +40,8 @@ func TestPushMissesNothingAfterStart(t *testing.T) {
 	for _, model := range []MessageModel{Clustering, Broadcasting} {
 		c := newFakeCluster(t, 1, "broker-a").createTopic("T", 1)
 		b := c.broker("broker-a")
-		b.setIntercept(func(req *protocol.Command) *protocol.Command {
-			if code := protocol.RequestCode(req.Code); code == protocol.RequestGetMaxOffset || code == protocol.RequestSearchOffsetByTimestamp {
+		b.setIntercept(func(req *codec.Command) *codec.Command {
+			if code := codec.RequestCode(req.Code); code == codec.RequestGetMaxOffset || code == codec.RequestSearchOffsetByTimestamp {
 				return refuse(req, protocol.ResponseSystemError, "not now")
 			}
 			return nil

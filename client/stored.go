@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"rmq/internal/base/run"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -37,7 +38,7 @@ var errNotRegistered = fmt.Errorf("%w at any registered broker", ErrNotFound)
 
 // locate looks for a message at one node of every registered broker, and returns the address of the one that has it.
 func (a *Admin) locate(ctx context.Context, id message.ID) (found *MessageExt, at string, err error) {
-	resp, err := a.askServers(ctx, protocol.RequestGetBrokerClusterInfo, &clusterInfoHeader{InternalAddrs: true})
+	resp, err := a.askServers(ctx, codec.RequestGetBrokerClusterInfo, &clusterInfoHeader{InternalAddrs: true})
 	info, err := decode[protocol.ClusterInfo](resp, err)
 	if err != nil {
 		// The broker may run without a name server: try the address in the id.
@@ -94,8 +95,8 @@ func (a *Admin) viewMessage(
 	addr, brokerName string,
 	id message.ID,
 ) (*MessageExt, error) {
-	h := &protocol.ViewMessageHeader{Offset: id.Pos}
-	resp, err := a.call(ctx, addr, protocol.RequestViewMessageByID, h, nil)
+	h := &codec.ViewMessageHeader{Offset: id.Pos}
+	resp, err := a.call(ctx, addr, codec.RequestViewMessageByID, h, nil)
 	if hasCode(err, protocol.ResponseSystemError) && !isUnreadable(err) {
 		return nil, fmt.Errorf("message %s: %w: %w", id, ErrNotFound, err)
 	}
@@ -140,7 +141,7 @@ func (a *Admin) Message(ctx context.Context, topic, id string) (*MessageExt, err
 // isUnreadable reports whether a broker may have a message, and waits for its bucket or a repair.
 func isUnreadable(err error) bool {
 	r, ok := errors.AsType[*protocol.RemoteError](err)
-	return ok && strings.HasPrefix(r.Remark, protocol.RemarkNotReadable)
+	return ok && strings.HasPrefix(r.Remark, codec.RemarkNotReadable)
 }
 
 // ResumeTransaction makes a broker check a transaction again from the start. After too many checks its message is in
@@ -150,8 +151,8 @@ func (a *Admin) ResumeTransaction(ctx context.Context, offsetID string) error {
 	if err != nil {
 		return err
 	}
-	h := protocol.ResumeCheckHalfMessageHeader{MsgID: offsetID}
-	err = a.do(ctx, addr, protocol.RequestResumeCheckHalfMessage, h, nil)
+	h := codec.ResumeCheckHalfMessageHeader{MsgID: offsetID}
+	err = a.do(ctx, addr, codec.RequestResumeCheckHalfMessage, h, nil)
 	if !hasCode(err, protocol.ResponseNoPermission) {
 		return err
 	}
@@ -162,7 +163,7 @@ func (a *Admin) ResumeTransaction(ctx context.Context, offsetID string) error {
 		return err
 	}
 	h.Topic = m.Property(message.PropRealTopic)
-	return a.do(ctx, addr, protocol.RequestResumeCheckHalfMessage, h, nil)
+	return a.do(ctx, addr, codec.RequestResumeCheckHalfMessage, h, nil)
 }
 
 // holder returns the address of the broker that has the message of an offset id.

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting/protocol"
 )
 
 // Outcome is the end of a transaction.
@@ -128,7 +128,7 @@ func (p *Producer) endTransaction(ctx context.Context, t *TransactionResult) err
 	if err != nil {
 		return fmt.Errorf("end transaction %s: %w", t.ID, err)
 	}
-	h := protocol.EndTransactionHeader{
+	h := codec.EndTransactionHeader{
 		Topic:                t.Queue.Topic,
 		ProducerGroup:        p.opt.Group,
 		TranStateTableOffset: t.QueueOffset,
@@ -138,7 +138,7 @@ func (p *Producer) endTransaction(ctx context.Context, t *TransactionResult) err
 		TransactionID:        t.ID,
 		BrokerName:           t.Queue.BrokerName,
 	}
-	_, err = p.c.callMaster(ctx, t.Queue.BrokerName, protocol.RequestEndTransaction, h, nil)
+	_, err = p.c.callMaster(ctx, t.Queue.BrokerName, codec.RequestEndTransaction, h, nil)
 	if err != nil {
 		return fmt.Errorf("end transaction %s: %w", t.ID, err)
 	}
@@ -150,9 +150,9 @@ const checkTimeout = time.Minute
 
 // checkTransaction returns the handler for a broker's check of a transaction that arrived on conn.
 func (c *Client) checkTransaction(conn *remoting.Conn) requestHandler {
-	return func(_ *Client, ctx context.Context, req *protocol.Command) *protocol.Command {
-		var h protocol.CheckTransactionStateHeader
-		err := protocol.DecodeExt(req, &h)
+	return func(_ *Client, ctx context.Context, req *codec.Command) *codec.Command {
+		var h codec.CheckTransactionStateHeader
+		err := codec.DecodeExt(req, &h)
 		var m *MessageExt
 		if err == nil {
 			m, err = decodeMessage(req.Body, h.BrokerName)
@@ -181,7 +181,7 @@ func (c *Client) checkTransaction(conn *remoting.Conn) requestHandler {
 		}
 
 		// The outcome travels as a one-way request of its own, not as the response to the check.
-		end := protocol.EndTransactionHeader{
+		end := codec.EndTransactionHeader{
 			Topic:                m.Topic,
 			ProducerGroup:        group,
 			TranStateTableOffset: h.TranStateTableOffset,
@@ -192,7 +192,7 @@ func (c *Client) checkTransaction(conn *remoting.Conn) requestHandler {
 			TransactionID:        h.TransactionID,
 			BrokerName:           h.BrokerName,
 		}
-		answer := c.newRequest(protocol.RequestEndTransaction, end, nil)
+		answer := c.newRequest(codec.RequestEndTransaction, end, nil)
 		answer.MarkOneway()
 		if err := conn.Oneway(answer); err != nil {
 			c.opt.Logger.Warn("the outcome of a transaction did not reach the broker, which will ask again",

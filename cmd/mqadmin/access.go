@@ -11,11 +11,11 @@ import (
 	"rmq/internal/front/overview"
 	"rmq/internal/server/attribute"
 	"rmq/internal/wire/acl"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 func accessCommands() []command {
-	change := func(code protocol.RequestCode, what string) func(*flags) action {
+	change := func(code codec.RequestCode, what string) func(*flags) action {
 		return func(f *flags) action {
 			return putACL(f, code, what)
 		}
@@ -26,8 +26,8 @@ func accessCommands() []command {
 		{"deleteUser", "Delete a user and its policies", deleteUser},
 		{"getUser", "Show a user", getUser},
 		{"listUser", "List the users", listUser},
-		{"createAcl", "Create an ACL policy that allows or denies access to a user", change(protocol.RequestAuthCreateACL, "create")},
-		{"updateAcl", "Change an ACL policy of a user", change(protocol.RequestAuthUpdateACL, "update")},
+		{"createAcl", "Create an ACL policy that allows or denies access to a user", change(codec.RequestAuthCreateACL, "create")},
+		{"updateAcl", "Change an ACL policy of a user", change(codec.RequestAuthUpdateACL, "update")},
 		{"deleteAcl", "Delete ACL policies of a user", deleteACL},
 		{"getAcl", "Show the ACL policies of a user", getACL},
 		{"listAcl", "List the ACL policies of all users", listACL},
@@ -41,7 +41,7 @@ func accessCommands() []command {
 func (t *tool) ask(
 	ctx context.Context,
 	addr string,
-	code protocol.RequestCode,
+	code codec.RequestCode,
 	header, about, body any,
 ) error {
 	return overview.Ask(ctx, t.admin, addr, code, header, about, body)
@@ -58,9 +58,9 @@ func createUser(f *flags) action {
 			return nil, err
 		}
 		return perBroker(ctx, t, to.all, "create user to %s success.", func(addr string) error {
-			user := &protocol.UserInfo{Password: *password, UserType: *kind, Attributes: *attributes}
-			header := &protocol.UserHeader{Username: *name}
-			return t.ask(ctx, addr, protocol.RequestAuthCreateUser, header, user, nil)
+			user := &codec.UserInfo{Password: *password, UserType: *kind, Attributes: *attributes}
+			header := &codec.UserHeader{Username: *name}
+			return t.ask(ctx, addr, codec.RequestAuthCreateUser, header, user, nil)
 		})
 	}
 }
@@ -73,21 +73,21 @@ func updateUser(f *flags) action {
 	status := f.text("user-status", "s", "", "`status`: enable or disable")
 	attributes := f.attributes("", "`quotas` to set and remove, such as +quota.send.messages=2000,-quota.receive.bytes")
 	return func(ctx context.Context, t *tool) (any, error) {
-		u := protocol.UserInfo{
+		u := codec.UserInfo{
 			Password:   *password,
 			UserType:   *kind,
 			UserStatus: *status,
 			Attributes: *attributes,
 		}
-		if u == (protocol.UserInfo{}) {
+		if u == (codec.UserInfo{}) {
 			return nil, usage("give a password, a user type, a user status or attributes: see mqadmin updateUser --help")
 		}
 		if err := checkUserChanges(ctx, t, to, *attributes); err != nil {
 			return nil, err
 		}
 		return perBroker(ctx, t, to.all, "update user to %s success.", func(addr string) error {
-			header := &protocol.UserHeader{Username: *name}
-			return t.ask(ctx, addr, protocol.RequestAuthUpdateUser, header, &u, nil)
+			header := &codec.UserHeader{Username: *name}
+			return t.ask(ctx, addr, codec.RequestAuthUpdateUser, header, &u, nil)
 		})
 	}
 }
@@ -101,8 +101,8 @@ func deleteUser(f *flags) action {
 			t.note("there was no user %s", *name)
 		}
 		return perBroker(ctx, t, to.all, "delete user to %s success.", func(addr string) error {
-			header := &protocol.UserHeader{Username: *name}
-			return t.ask(ctx, addr, protocol.RequestAuthDeleteUser, header, nil, nil)
+			header := &codec.UserHeader{Username: *name}
+			return t.ask(ctx, addr, codec.RequestAuthDeleteUser, header, nil, nil)
 		})
 	}
 }
@@ -116,7 +116,7 @@ type userRow struct {
 	Attributes map[string]string `json:"attributes,omitempty"`
 }
 
-func userRows(users []protocol.UserInfo) []userRow {
+func userRows(users []codec.UserInfo) []userRow {
 	rows := make([]userRow, len(users))
 	for i, u := range users {
 		rows[i] = userRow{u.Username, u.UserType, u.UserStatus, attribute.Parse(u.Attributes)}
@@ -125,7 +125,7 @@ func userRows(users []protocol.UserInfo) []userRow {
 }
 
 // userTable returns the result of getUser and listUser. Apache has no column of attributes, so it is optional.
-func userTable(users []protocol.UserInfo, withAttributes bool) any {
+func userTable(users []codec.UserInfo, withAttributes bool) any {
 	if !withAttributes {
 		return userRows(users)
 	}
@@ -147,7 +147,7 @@ func (f *flags) showAttributes() *bool {
 
 // foundUser is a user with the policies that any master has for it.
 type foundUser struct {
-	protocol.UserInfo
+	codec.UserInfo
 	policies []aclRow
 	aclErr   error // why some policies may be missing
 }
@@ -158,10 +158,10 @@ func findUser(ctx context.Context, t *tool, to *target, name string) (u foundUse
 	if err != nil {
 		return u, err
 	}
-	if i := slices.IndexFunc(c.Users, func(u protocol.UserInfo) bool { return u.Username == name }); i >= 0 {
+	if i := slices.IndexFunc(c.Users, func(u codec.UserInfo) bool { return u.Username == name }); i >= 0 {
 		u.UserInfo = c.Users[i]
 	}
-	u.policies = aclRows(slices.DeleteFunc(c.ACLs, func(a protocol.ACLInfo) bool { return a.Subject != "User:"+name }))
+	u.policies = aclRows(slices.DeleteFunc(c.ACLs, func(a codec.ACLInfo) bool { return a.Subject != "User:"+name }))
 	u.aclErr = c.ACLErr
 	return u, nil
 }
@@ -212,7 +212,7 @@ func commaList(text string) []string {
 }
 
 // putACL is the setup of createAcl and updateAcl. what is the verb for the line that reports success.
-func putACL(f *flags, code protocol.RequestCode, what string) action {
+func putACL(f *flags, code codec.RequestCode, what string) action {
 	to := f.needTarget("apply to")
 	subject := f.need("subject", "s", "`user`, such as User:alice")
 	resources := f.need("resources", "r", "`resources`, such as Topic:orders,Group:pay*")
@@ -220,9 +220,9 @@ func putACL(f *flags, code protocol.RequestCode, what string) action {
 	from := f.text("source-ip", "i", "", "only for these client `addresses` and networks, comma-separated; '' for all")
 	decision := f.need("decision", "d", "`decision`: Allow or Deny")
 	return func(ctx context.Context, t *tool) (any, error) {
-		p := protocol.PolicyInfo{PolicyType: protocol.PolicyCustom}
+		p := codec.PolicyInfo{PolicyType: codec.PolicyCustom}
 		for _, r := range commaList(*resources) {
-			p.Entries = append(p.Entries, protocol.PolicyEntryInfo{
+			p.Entries = append(p.Entries, codec.PolicyEntryInfo{
 				Resource:  r,
 				Actions:   commaList(*actions),
 				SourceIPs: commaList(*from),
@@ -234,7 +234,7 @@ func putACL(f *flags, code protocol.RequestCode, what string) action {
 		old, _ := findUser(ctx, t, to, strings.TrimPrefix(*subject, "User:")) // the request below meets an error again
 		for _, e := range p.Entries {
 			for _, r := range old.policies {
-				if code == protocol.RequestAuthCreateACL && r.isFor(e.Resource) {
+				if code == codec.RequestAuthCreateACL && r.isFor(e.Resource) {
 					t.note("%s had a policy for %s, which the new one replaces: %s %s from %s",
 						r.Subject, r.Resource, r.Decision, r.Actions, r.From)
 				}
@@ -242,19 +242,19 @@ func putACL(f *flags, code protocol.RequestCode, what string) action {
 		}
 
 		return perBroker(ctx, t, to.all, what+" acl to %s success.", func(addr string) error {
-			if code == protocol.RequestAuthUpdateACL && !f.Changed("source-ip") {
+			if code == codec.RequestAuthUpdateACL && !f.Changed("source-ip") {
 				if err := keepSources(ctx, t, addr, *subject, p.Entries); err != nil {
 					return err
 				}
 			}
-			return t.putPolicies(ctx, addr, code, &protocol.ACLInfo{Subject: subjectOf(*subject), Policies: []protocol.PolicyInfo{p}})
+			return t.putPolicies(ctx, addr, code, &codec.ACLInfo{Subject: subjectOf(*subject), Policies: []codec.PolicyInfo{p}})
 		})
 	}
 }
 
 // putPolicies sends policies to a broker, and prints its notes about them.
-func (t *tool) putPolicies(ctx context.Context, addr string, code protocol.RequestCode, acl *protocol.ACLInfo) error {
-	resp, err := t.admin.Invoke(ctx, addr, code, &protocol.ACLHeader{Subject: acl.Subject}, protocol.EncodeBody(acl))
+func (t *tool) putPolicies(ctx context.Context, addr string, code codec.RequestCode, acl *codec.ACLInfo) error {
+	resp, err := codec.Invoke(ctx, t.admin, addr, code, &codec.ACLHeader{Subject: acl.Subject}, codec.EncodeBody(acl))
 	if err != nil {
 		return err
 	}
@@ -266,10 +266,10 @@ func (t *tool) putPolicies(ctx context.Context, addr string, code protocol.Reque
 
 // keepSources gives each entry the source addresses that its resource has at a broker now. Without them a change of the
 // actions would open the policy to all addresses.
-func keepSources(ctx context.Context, t *tool, addr, subject string, entries []protocol.PolicyEntryInfo) error {
-	var current protocol.ACLInfo
+func keepSources(ctx context.Context, t *tool, addr, subject string, entries []codec.PolicyEntryInfo) error {
+	var current codec.ACLInfo
 	header := &updateHeader{Subject: subjectOf(subject), ForUpdate: true}
-	if err := t.ask(ctx, addr, protocol.RequestAuthGetACL, header, nil, &current); err != nil {
+	if err := t.ask(ctx, addr, codec.RequestAuthGetACL, header, nil, &current); err != nil {
 		return err
 	}
 	for i := range entries {
@@ -294,7 +294,7 @@ type aclRow struct {
 }
 
 // aclRows flattens acls into one row for each resource of each policy.
-func aclRows(acls []protocol.ACLInfo) []aclRow {
+func aclRows(acls []codec.ACLInfo) []aclRow {
 	rows := []aclRow{}
 	for _, a := range acls {
 		for _, p := range a.Policies {
@@ -314,14 +314,14 @@ func aclRows(acls []protocol.ACLInfo) []aclRow {
 }
 
 // policiesFor returns the policies in a for a resource.
-func policiesFor(a protocol.ACLInfo, resource string) []aclRow {
-	rows := aclRows([]protocol.ACLInfo{a})
+func policiesFor(a codec.ACLInfo, resource string) []aclRow {
+	rows := aclRows([]codec.ACLInfo{a})
 	return slices.DeleteFunc(rows, func(r aclRow) bool { return !r.isFor(resource) })
 }
 
 // isFor reports whether r is a custom policy for a resource.
 func (r aclRow) isFor(resource string) bool {
-	return r.names(resource) && r.Type == protocol.PolicyCustom
+	return r.names(resource) && r.Type == codec.PolicyCustom
 }
 
 // names reports whether r is a policy for a resource, however its type is spelled.
@@ -369,9 +369,9 @@ func copyACL(f *flags) action {
 	to := f.need("to-broker", "t", "`host:port` of the broker to copy to, where the users must exist")
 	subjects := f.text("subjects", "s", "", "only the policies of these `users`, comma-separated")
 	return func(ctx context.Context, t *tool) (any, error) {
-		var all []protocol.ACLInfo
-		noFilter := &protocol.ListACLsHeader{}
-		if err := t.ask(ctx, *from, protocol.RequestAuthListACL, noFilter, nil, &all); err != nil {
+		var all []codec.ACLInfo
+		noFilter := &codec.ListACLsHeader{}
+		if err := t.ask(ctx, *from, codec.RequestAuthListACL, noFilter, nil, &all); err != nil {
 			return nil, err
 		}
 
@@ -385,7 +385,7 @@ func copyACL(f *flags) action {
 			if len(wanted) > 0 && !named {
 				continue
 			}
-			if err := t.putPolicies(ctx, *to, protocol.RequestAuthUpdateACL, &a); err != nil {
+			if err := t.putPolicies(ctx, *to, codec.RequestAuthUpdateACL, &a); err != nil {
 				errs = append(errs, err)
 				continue
 			}

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"rmq/internal/front/userdiff"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Each master has users, topics and consumer groups of its own. So a command about them is complete only if it has reached
@@ -68,7 +68,7 @@ func compareUsers(ctx context.Context, t *tool, to *target, wanted func(user str
 			t.note("%s: repeat its last change", d.Text)
 		}
 	}
-	c.Users = slices.DeleteFunc(c.Users, func(u protocol.UserInfo) bool { return !wanted(u.Username) })
-	c.ACLs = slices.DeleteFunc(c.ACLs, func(a protocol.ACLInfo) bool { return !wanted(strings.TrimPrefix(a.Subject, "User:")) })
+	c.Users = slices.DeleteFunc(c.Users, func(u codec.UserInfo) bool { return !wanted(u.Username) })
+	c.ACLs = slices.DeleteFunc(c.ACLs, func(a codec.ACLInfo) bool { return !wanted(strings.TrimPrefix(a.Subject, "User:")) })
 	return c, nil
 }

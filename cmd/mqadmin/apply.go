@@ -20,6 +20,7 @@ import (
 	"rmq/internal/front/overview"
 	"rmq/internal/server/attribute"
 	"rmq/internal/server/quota"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -117,11 +118,11 @@ func (d *declared) check() error {
 		if err := checkQuotas(x.Attributes, userQuotas...); err != nil {
 			return fmt.Errorf("user %s: %w", x.Name, err)
 		}
-		acl := protocol.ACLInfo{Subject: subjectOf(x.Name)}
+		acl := codec.ACLInfo{Subject: subjectOf(x.Name)}
 		if len(x.Allow) > 0 {
-			acl.Policies = []protocol.PolicyInfo{x.policy()}
+			acl.Policies = []codec.PolicyInfo{x.policy()}
 		}
-		if err := seen.addUser(protocol.UserInfo{Username: x.Name, Password: x.password}, acl); err != nil {
+		if err := seen.addUser(codec.UserInfo{Username: x.Name, Password: x.password}, acl); err != nil {
 			return err
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"rmq/internal/base/config"
 	"rmq/internal/front/overview"
 	"rmq/internal/server/attribute"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // declaredUser is a user in the file of apply.
@@ -42,8 +42,8 @@ func (u *declaredUser) readPassword() error {
 
 // userNames returns the users of the broker at addr.
 func userNames(ctx context.Context, t *tool, addr string) (all []string, err error) {
-	var users []protocol.UserInfo
-	err = t.ask(ctx, addr, protocol.RequestAuthListUser, &protocol.ListUsersHeader{}, nil, &users)
+	var users []codec.UserInfo
+	err = t.ask(ctx, addr, codec.RequestAuthListUser, &codec.ListUsersHeader{}, nil, &users)
 	for _, u := range users {
 		all = append(all, u.Username)
 	}
@@ -78,17 +78,17 @@ func (d *declared) applyUsers(ctx context.Context, t *tool, addr string) error {
 		return err
 	}
 	for _, u := range d.Users {
-		code := protocol.RequestAuthCreateUser
+		code := codec.RequestAuthCreateUser
 		if slices.Contains(have, u.Name) {
-			code = protocol.RequestAuthUpdateUser
+			code = codec.RequestAuthUpdateUser
 		}
-		info := &protocol.UserInfo{Password: u.password, UserType: protocol.UserNormal, Attributes: attribute.Format(u.Attributes)}
+		info := &codec.UserInfo{Password: u.password, UserType: codec.UserNormal, Attributes: attribute.Format(u.Attributes)}
 		if u.Super {
-			info.UserType = protocol.UserSuper
+			info.UserType = codec.UserSuper
 		}
-		err := t.ask(ctx, addr, code, &protocol.UserHeader{Username: u.Name}, info, nil)
+		err := t.ask(ctx, addr, code, &codec.UserHeader{Username: u.Name}, info, nil)
 		if err == nil {
-			acl := protocol.ACLInfo{Subject: subjectOf(u.Name), Policies: []protocol.PolicyInfo{u.policy()}}
+			acl := codec.ACLInfo{Subject: subjectOf(u.Name), Policies: []codec.PolicyInfo{u.policy()}}
 			err = replacePolicies(ctx, t, addr, acl)
 		}
 		if err != nil {
@@ -99,42 +99,42 @@ func (d *declared) applyUsers(ctx context.Context, t *tool, addr string) error {
 }
 
 // policy returns the declared rights of the user.
-func (u *declaredUser) policy() protocol.PolicyInfo {
+func (u *declaredUser) policy() codec.PolicyInfo {
 	actions := map[string][]string{} // by resource
 	for _, a := range u.Allow {
 		for _, resource := range a.Resources {
 			actions[resource] = append(actions[resource], a.Actions...)
 		}
 	}
-	policy := protocol.PolicyInfo{PolicyType: protocol.PolicyCustom}
+	policy := codec.PolicyInfo{PolicyType: codec.PolicyCustom}
 	for resource, list := range actions {
-		policy.Entries = append(policy.Entries, protocol.PolicyEntryInfo{Resource: resource, Actions: list, Decision: "Allow"})
+		policy.Entries = append(policy.Entries, codec.PolicyEntryInfo{Resource: resource, Actions: list, Decision: "Allow"})
 	}
 	return policy
 }
 
 // replacePolicies leaves a user with the policies of acl only. It adds before it deletes, so that a right which stays is
 // never missing.
-func replacePolicies(ctx context.Context, t *tool, addr string, acl protocol.ACLInfo) error {
+func replacePolicies(ctx context.Context, t *tool, addr string, acl codec.ACLInfo) error {
 	subject := acl.Subject
-	wanted := aclRows([]protocol.ACLInfo{acl})
+	wanted := aclRows([]codec.ACLInfo{acl})
 	if len(wanted) > 0 {
-		if err := t.putPolicies(ctx, addr, protocol.RequestAuthCreateACL, &acl); err != nil {
+		if err := t.putPolicies(ctx, addr, codec.RequestAuthCreateACL, &acl); err != nil {
 			return err
 		}
 	}
 
-	var now protocol.ACLInfo
-	if err := t.ask(ctx, addr, protocol.RequestAuthGetACL, &protocol.ACLHeader{Subject: subject}, nil, &now); err != nil {
+	var now codec.ACLInfo
+	if err := t.ask(ctx, addr, codec.RequestAuthGetACL, &codec.ACLHeader{Subject: subject}, nil, &now); err != nil {
 		return err
 	}
-	for _, row := range aclRows([]protocol.ACLInfo{now}) {
+	for _, row := range aclRows([]codec.ACLInfo{now}) {
 		stays := slices.ContainsFunc(wanted, func(w aclRow) bool { return w.Type == row.Type && row.names(w.Resource) })
 		if stays {
 			continue
 		}
-		header := &protocol.ACLHeader{Subject: subject, PolicyType: row.Type, Resource: row.Resource}
-		if err := t.ask(ctx, addr, protocol.RequestAuthDeleteACL, header, nil, nil); err != nil {
+		header := &codec.ACLHeader{Subject: subject, PolicyType: row.Type, Resource: row.Resource}
+		if err := t.ask(ctx, addr, codec.RequestAuthDeleteACL, header, nil, nil); err != nil {
 			return err
 		}
 		t.note("deleted a policy of %s at %s that the file does not have: %s", subject, addr, row.policy())

@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"rmq/client"
+	"rmq/internal/front/diagnose"
 	"rmq/internal/front/overview"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -86,7 +88,7 @@ func getTimerMetrics(f *flags) action {
 	to := f.needTarget("query")
 	return func(ctx context.Context, t *tool) (any, error) {
 		return eachOf(ctx, t, to.running, func(addr string) (values, error) {
-			resp, err := t.admin.Invoke(ctx, addr, protocol.RequestGetTimerMetrics, nil, nil)
+			resp, err := codec.Invoke(ctx, t.admin, addr, codec.RequestGetTimerMetrics, nil, nil)
 			if err != nil {
 				return values{}, err
 			}
@@ -95,7 +97,7 @@ func getTimerMetrics(f *flags) action {
 					Count int64 `json:"count"`
 				} `json:"timingCount"`
 			}
-			if err := protocol.DecodeBody(resp.Body, &metrics); err != nil {
+			if err := codec.DecodeBody(resp.Body, &metrics); err != nil {
 				return values{}, err
 			}
 
@@ -317,7 +319,7 @@ func brokerConsumeStats(f *flags) action {
 		limit := time.Duration(*timeout) * time.Millisecond
 		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
-		list, err := t.admin.BrokerConsumeStats(ctx, *addr, *ordered)
+		list, err := diagnose.BrokerConsumeStats(ctx, t.admin, *addr, *ordered)
 		if err != nil {
 			return nil, err
 		}
@@ -358,7 +360,7 @@ func sortedQueues[V any](table map[client.MessageQueue]V) []client.MessageQueue 
 // haState is the state of replication at one broker.
 type haState struct {
 	Broker string `json:"broker"`
-	*protocol.HARuntimeInfo
+	*codec.HARuntimeInfo
 }
 
 type haList []haState
@@ -423,7 +425,7 @@ func haStatus(f *flags) action {
 				return nil, err
 			}
 			out, err := gather(addrs, func(addr string) (haState, error) {
-				info, err := t.admin.HAStatus(ctx, addr)
+				info, err := diagnose.HAStatus(ctx, t.admin, addr)
 				refused, ok := errors.AsType[*protocol.RemoteError](err)
 				if ok && refused.Code == protocol.ResponseRequestCodeNotSupported {
 					err = errors.New("it is older than RocketMQ 5 and does not tell how its replication goes: " +

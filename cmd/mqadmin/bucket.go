@@ -5,12 +5,13 @@ import (
 	"errors"
 	"time"
 
-	"rmq/remoting/protocol"
+	"rmq/internal/front/diagnose"
+	"rmq/internal/wire/codec"
 )
 
 // bucketLoss reports what is, or would be, given up.
 type bucketLoss struct {
-	*protocol.BucketLoss
+	*codec.BucketLoss
 	Done bool `json:"done"`
 }
 
@@ -49,9 +50,9 @@ func bucket(f *flags) action {
 		}
 		out := bucketLoss{Done: *accept}
 		if *do == "renew" {
-			out.BucketLoss, err = t.admin.RenewBucket(ctx, leader, *accept)
+			out.BucketLoss, err = diagnose.RenewBucket(ctx, t.admin, leader, *accept)
 		} else {
-			out.BucketLoss, err = t.admin.GiveUpObject(ctx, leader, *key, *accept)
+			out.BucketLoss, err = diagnose.GiveUpObject(ctx, t.admin, leader, *key, *accept)
 		}
 		switch {
 		case err != nil:

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"rmq/client"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -18,8 +19,8 @@ type verdictRow struct {
 	Allowed  bool   `json:"allowed" col:"#Allowed"`
 	Reason   string `json:"reason" col:"#Reason"`
 
-	PolicyType string                    `json:"policyType,omitempty"`
-	Policy     *protocol.PolicyEntryInfo `json:"policy,omitempty"`
+	PolicyType string                 `json:"policyType,omitempty"`
+	Policy     *codec.PolicyEntryInfo `json:"policy,omitempty"`
 }
 
 // checkACL fails unless every selected server allows every action on every resource.
@@ -31,10 +32,10 @@ func checkACL(f *flags) action {
 	from := f.text("source-ip", "i", "", "`address` of the client, for policies with addresses")
 	return func(ctx context.Context, t *tool) (any, error) {
 		name := strings.TrimPrefix(*subject, "User:")
-		var questions []protocol.CheckACLHeader
+		var questions []codec.CheckACLHeader
 		for _, resource := range commaList(*resources) {
 			for _, action := range commaList(*actions) {
-				questions = append(questions, protocol.CheckACLHeader{Username: name, Resource: resource, Action: action, SourceIP: *from})
+				questions = append(questions, codec.CheckACLHeader{Username: name, Resource: resource, Action: action, SourceIP: *from})
 			}
 		}
 		if len(questions) == 0 {
@@ -66,9 +67,9 @@ func checkACL(f *flags) action {
 	}
 }
 
-func askVerdict(ctx context.Context, t *tool, addr string, q protocol.CheckACLHeader) (verdictRow, error) {
-	var v protocol.ACLVerdict
-	err := t.ask(ctx, addr, protocol.RequestCheckACL, &q, nil, &v)
+func askVerdict(ctx context.Context, t *tool, addr string, q codec.CheckACLHeader) (verdictRow, error) {
+	var v codec.ACLVerdict
+	err := t.ask(ctx, addr, codec.RequestCheckACL, &q, nil, &v)
 	switch code, _ := client.CodeOf(err); code {
 	case protocol.ResponseInvalidParameter:
 		err = &usageError{err}

@@ -27,7 +27,7 @@ import (
 	"rmq/internal/front/overview"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/sim"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 var rewrite = flag.Bool("rewrite", false, "write what commands print into the scripts of testdata/cluster")
@@ -203,8 +203,8 @@ func giveUp(ts *testscript.TestScript, _ bool, args []string) {
 		for at := range high {
 			m, err := c.Admin().MessageAt(ctx, q, at)
 			ts.Check(err)
-			resp, err := c.Admin().Invoke(ctx, m.StoreHost.String(), protocol.RequestConsumerSendMsgBack,
-				&protocol.SendBackHeader{Group: args[0], Offset: m.CommitLogOffset, DelayLevel: -1, OriginMsgID: m.OffsetID(), OriginTopic: m.Topic}, nil)
+			resp, err := codec.Invoke(ctx, c.Admin(), m.StoreHost.String(), codec.RequestConsumerSendMsgBack,
+				&codec.SendBackHeader{Group: args[0], Offset: m.CommitLogOffset, DelayLevel: -1, OriginMsgID: m.OffsetID(), OriginTopic: m.Topic}, nil)
 			ts.Check(err)
 			ts.Check(resp.Err())
 		}

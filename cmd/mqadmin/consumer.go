@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"rmq/client"
+	"rmq/internal/front/diagnose"
 	"rmq/internal/front/overview"
 	"rmq/remoting/protocol"
 )
@@ -241,7 +242,7 @@ func producerConnection(f *flags) action {
 func producers(f *flags) action {
 	addr := f.needAddress("broker", "the broker's `host:port`")
 	return func(ctx context.Context, t *tool) (any, error) {
-		table, err := t.admin.Producers(ctx, *addr)
+		table, err := diagnose.Producers(ctx, t.admin, *addr)
 		if err != nil {
 			return nil, err
 		}

@@ -15,6 +15,8 @@ import (
 
 	"rmq/client"
 	"rmq/internal/base/vfs"
+	"rmq/internal/front/diagnose"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -22,13 +24,13 @@ import (
 // ownedQueue is a queue that is assigned to a member.
 type ownedQueue struct {
 	client.MessageQueue
-	protocol.ProcessQueueInfo
+	codec.ProcessQueueInfo
 }
 
 // topicRate holds the rates of a member in a topic.
 type topicRate struct {
 	Topic string `json:"topic"`
-	protocol.ConsumeStatus
+	codec.ConsumeStatus
 }
 
 // memberState is the state of one member of a group.
@@ -43,10 +45,10 @@ type memberState struct {
 	Stacks        string                      `json:"jstack,omitempty"`
 }
 
-func newMemberState(c protocol.Connection, info *protocol.ConsumerRunningInfo) *memberState {
+func newMemberState(c protocol.Connection, info *codec.ConsumerRunningInfo) *memberState {
 	m := &memberState{
 		ClientID:      c.ClientID,
-		Version:       protocol.VersionName(c.Version),
+		Version:       codec.VersionName(c.Version),
 		Properties:    info.Properties,
 		Subscriptions: info.SubscriptionSet,
 		Queues:        []ownedQueue{},
@@ -296,7 +298,7 @@ func askMembers(
 		}
 		out.Members = append(out.Members, m)
 	}
-	out.compare(cc.MessageModel == protocol.Broadcasting)
+	out.compare(cc.MessageModel == codec.Broadcasting)
 	return out
 }
 
@@ -308,12 +310,12 @@ func memberOf(
 	c protocol.Connection,
 	stacks bool,
 ) (*memberState, error) {
-	var info *protocol.ConsumerRunningInfo
+	var info *codec.ConsumerRunningInfo
 	var err error
 	if addr != "" {
-		info, err = t.admin.RunningInfoAt(ctx, addr, group, c.ClientID, stacks)
+		info, err = diagnose.RunningInfoAt(ctx, t.admin, addr, group, c.ClientID, stacks)
 	} else {
-		info, err = t.admin.RunningInfo(ctx, group, c.ClientID, stacks)
+		info, err = diagnose.RunningInfo(ctx, t.admin, group, c.ClientID, stacks)
 	}
 	if err != nil {
 		return nil, err

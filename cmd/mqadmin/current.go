@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"rmq/client"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -22,7 +23,7 @@ type settings[T any] struct {
 	all  func(ctx context.Context, a *client.Admin, addr string) (map[string]*T, error)
 	one  func(a *client.Admin, ctx context.Context, addr, name string) (*T, error)
 	// oneCode is the request of one.
-	oneCode protocol.RequestCode
+	oneCode codec.RequestCode
 	// routePrefix and a name make the topic by which name servers know it.
 	routePrefix string
 	// oneCreates is set if Apache's brokers create what one asks for, with other defaults than a command has.
@@ -32,7 +33,7 @@ type settings[T any] struct {
 var topicSettings = settings[protocol.TopicConfig]{
 	noun:    "topic",
 	one:     (*client.Admin).Topic,
-	oneCode: protocol.RequestGetTopicConfig,
+	oneCode: codec.RequestGetTopicConfig,
 	all: func(ctx context.Context, a *client.Admin, addr string) (map[string]*protocol.TopicConfig, error) {
 		all, err := a.TopicConfigs(ctx, addr)
 		if err != nil {
@@ -45,7 +46,7 @@ var topicSettings = settings[protocol.TopicConfig]{
 var groupSettings = settings[protocol.SubscriptionGroupConfig]{
 	noun:        "group",
 	one:         (*client.Admin).Group,
-	oneCode:     protocol.RequestGetSubscriptionGroupConfig,
+	oneCode:     codec.RequestGetSubscriptionGroupConfig,
 	routePrefix: message.RetryPrefix,
 	oneCreates:  true,
 	all: func(ctx context.Context, a *client.Admin, addr string) (map[string]*protocol.SubscriptionGroupConfig, error) {
@@ -91,7 +92,7 @@ func (s settings[T]) at(ctx context.Context, t *tool, addr string, names ...stri
 	return found, nil
 }
 
-// updateHeader asks for an entry by the right to change it, see [protocol.ExtForUpdate]. One name is set.
+// updateHeader asks for an entry by the right to change it, see [codec.ExtForUpdate]. One name is set.
 type updateHeader struct {
 	Topic     string `ext:"topic"`
 	Group     string `ext:"group"`
@@ -102,7 +103,7 @@ type updateHeader struct {
 // forUpdate is one for a user who may change the configuration, but has no right to get it. It returns nil for none.
 func (s settings[T]) forUpdate(ctx context.Context, t *tool, addr, name string) (*T, error) {
 	header := &updateHeader{Group: name, ForUpdate: true}
-	if s.oneCode == protocol.RequestGetTopicConfig {
+	if s.oneCode == codec.RequestGetTopicConfig {
 		header = &updateHeader{Topic: name, ForUpdate: true}
 	}
 	var c *T
@@ -143,7 +144,7 @@ func (s settings[T]) merged(
 	for i, given := range entries {
 		fields := entry{}
 		if c := current[names[i]]; c != nil {
-			if err := protocol.DecodeBody(protocol.EncodeBody(c), &fields); err != nil {
+			if err := codec.DecodeBody(codec.EncodeBody(c), &fields); err != nil {
 				return nil, err
 			}
 		}
@@ -152,7 +153,7 @@ func (s settings[T]) merged(
 
 		text, err := json.Marshal(fields)
 		if err == nil {
-			err = protocol.DecodeBody(text, &all[i])
+			err = codec.DecodeBody(text, &all[i])
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s %s: %w", s.noun, names[i], err)

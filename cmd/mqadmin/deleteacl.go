@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"rmq/internal/wire/acl"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 func deleteACL(f *flags) action {
@@ -25,12 +25,12 @@ func deleteACL(f *flags) action {
 		if err != nil {
 			return nil, err
 		}
-		if u.UserType == protocol.UserSuper {
+		if u.UserType == codec.UserSuper {
 			return nil, fmt.Errorf("nothing is changed: the super user %s needs no policy: run mqadmin updateUser -t Normal first", u.Username)
 		}
 		return perBroker(ctx, t, to.all, "delete acl to %s success.", func(addr string) error {
 			for _, header := range deletions {
-				if err := t.ask(ctx, addr, protocol.RequestAuthDeleteACL, &header, nil, nil); err != nil {
+				if err := t.ask(ctx, addr, codec.RequestAuthDeleteACL, &header, nil, nil); err != nil {
 					return err
 				}
 			}
@@ -41,12 +41,12 @@ func deleteACL(f *flags) action {
 
 // planDeletions returns a request for each resource in a list. A missing policy is no error, so that the command can be
 // repeated, unless the user has the right by another one.
-func planDeletions(t *tool, subject, list string, have []aclRow) (all []protocol.ACLHeader, err error) {
+func planDeletions(t *tool, subject, list string, have []aclRow) (all []codec.ACLHeader, err error) {
 	if list == "" {
 		if len(have) == 0 {
 			t.note("%s had no such policy", subject)
 		}
-		return []protocol.ACLHeader{{Subject: subject}}, nil
+		return []codec.ACLHeader{{Subject: subject}}, nil
 	}
 	find := func(resource string) int {
 		return slices.IndexFunc(have, func(r aclRow) bool { return r.names(resource) })
@@ -60,7 +60,7 @@ func planDeletions(t *tool, subject, list string, have []aclRow) (all []protocol
 		other := slices.IndexFunc(have, func(r aclRow) bool {
 			return r.allowsSomeOf(resource) && !slices.ContainsFunc(resources, r.names)
 		})
-		header := protocol.ACLHeader{Subject: subject, Resource: resource}
+		header := codec.ACLHeader{Subject: subject, Resource: resource}
 		switch i := find(resource); {
 		case i < 0 && other >= 0:
 			return nil, fmt.Errorf("nothing is changed: %s has no policy for %s, but %s: delete that, or add one with createAcl -d Deny",
@@ -70,7 +70,7 @@ func planDeletions(t *tool, subject, list string, have []aclRow) (all []protocol
 				return nil, err
 			}
 			t.note("%s had no such policy", subject)
-		case have[i].Type != protocol.PolicyCustom || have[i].Decision != acl.Allow.String():
+		case have[i].Type != codec.PolicyCustom || have[i].Decision != acl.Allow.String():
 			header.PolicyType = have[i].Type // without a type, a default Allow would go too
 		}
 		if other >= 0 {

@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"rmq/internal/base/vfs"
+	"rmq/internal/front/diagnose"
 	"rmq/internal/front/overview"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -337,11 +339,11 @@ func brokerMetrics(
 		return nil, tps, day, err
 	}
 
-	stat := func(name, key string) protocol.BrokerStatsData {
-		s, err := t.admin.Stats(ctx, b.Addr, name, key)
+	stat := func(name, key string) codec.BrokerStatsData {
+		s, err := diagnose.Stats(ctx, t.admin, b.Addr, name, key)
 		if err != nil {
 			// A broker answers with an error if it has counted nothing.
-			return protocol.BrokerStatsData{}
+			return codec.BrokerStatsData{}
 		}
 		return *s
 	}
@@ -399,7 +401,7 @@ func clientVersions(ctx context.Context, t *tool, groups map[string]*protocol.Su
 			continue
 		}
 		for _, c := range cc.ConnectionSet {
-			version := c.Language.String() + "%" + protocol.VersionName(c.Version)
+			version := c.Language.String() + "%" + codec.VersionName(c.Version)
 			out = append(out, version)
 		}
 	}

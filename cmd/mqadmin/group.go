@@ -11,6 +11,7 @@ import (
 	"rmq/client"
 	"rmq/internal/front/overview"
 	"rmq/internal/server/quota"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/unused"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -115,7 +116,7 @@ func updateSubGroup(f *flags) action {
 		}
 		retryPolicy := protocol.NewSubscriptionGroupConfig(*group).GroupRetryPolicy
 		if *policy != "" {
-			if err := protocol.DecodeBody([]byte(*policy), &retryPolicy); err != nil {
+			if err := codec.DecodeBody([]byte(*policy), &retryPolicy); err != nil {
 				return nil, usage("--group-retry-policy: %v", err)
 			}
 		}
@@ -222,15 +223,15 @@ func setConsumeMode(f *flags) action {
 			return nil, usage("--pop-share-queue-num=%d: use -1 to %d", *shared, math.MaxInt32)
 		}
 		return perBroker(ctx, t, to.masters, "set consume mode to %s success.", func(addr string) error {
-			want := protocol.RequestMode{
+			want := codec.RequestMode{
 				Topic:            *topic,
 				ConsumerGroup:    *group,
 				Mode:             *mode,
 				PopShareQueueNum: int32(*shared),
 			}
 			if !f.Changed("pop-share-queue-num") {
-				var all protocol.RequestModes
-				err := t.ask(ctx, addr, protocol.RequestGetAllMessageRequestMode, nil, nil, &all)
+				var all codec.RequestModes
+				err := t.ask(ctx, addr, codec.RequestGetAllMessageRequestMode, nil, nil, &all)
 				if isDenied(err) {
 					t.note("broker %s does not let this user read the present -q, which becomes %d", addr, *shared)
 				} else if err != nil {
@@ -240,7 +241,7 @@ func setConsumeMode(f *flags) action {
 					want.PopShareQueueNum = old.PopShareQueueNum
 				}
 			}
-			return t.ask(ctx, addr, protocol.RequestSetMessageRequestMode, nil, want, nil)
+			return t.ask(ctx, addr, codec.RequestSetMessageRequestMode, nil, want, nil)
 		})
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"rmq/internal/front/overview"
 	"rmq/internal/server/health"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -96,7 +97,7 @@ func forgetBroker(ctx context.Context, t *tool, which string) error {
 	var found atomic.Bool
 	err := overview.Each(ctx, len(requests), func(ctx context.Context, i int) error {
 		r := requests[i]
-		resp, err := t.admin.Invoke(ctx, r.addr, protocol.RequestForgetBroker, &health.ForgetHeader{Broker: r.broker}, nil)
+		resp, err := codec.Invoke(ctx, t.admin, r.addr, codec.RequestForgetBroker, &health.ForgetHeader{Broker: r.broker}, nil)
 		if err != nil {
 			return err
 		}

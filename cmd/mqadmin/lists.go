@@ -14,8 +14,8 @@ import (
 
 	"rmq/internal/base/config"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/message"
-	"rmq/remoting/protocol"
 )
 
 // A command checks the whole of a list before it changes a broker.
@@ -42,8 +42,8 @@ func validateName(noun, name string) error {
 // systemTopicsAt returns the system topics of the broker at addr, or none if this user may not list them. The list of a
 // name server also has the names of other clusters, which are ordinary topics here.
 func systemTopicsAt(ctx context.Context, t *tool, addr string) ([]string, error) {
-	var list protocol.TopicList
-	err := t.ask(ctx, addr, protocol.RequestGetSystemTopicListFromBroker, nil, nil, &list)
+	var list codec.TopicList
+	err := t.ask(ctx, addr, codec.RequestGetSystemTopicListFromBroker, nil, nil, &list)
 	if isDenied(err) {
 		return nil, nil
 	}
@@ -73,7 +73,7 @@ func (l listed) add(noun, name string) error {
 }
 
 // addUser checks the next user and its policies as a broker does.
-func (l listed) addUser(u protocol.UserInfo, policies protocol.ACLInfo) error {
+func (l listed) addUser(u codec.UserInfo, policies codec.ACLInfo) error {
 	table, err := new(acl.Table).CreateUser(u)
 	if err == nil && len(policies.Policies) > 0 {
 		_, err = table.PutACL(policies)
@@ -165,22 +165,22 @@ func (s settings[T]) read(t *tool, file, table string) (names []string, entries 
 // parseList parses a JSON array, or the table of that name in an object. exported is set if a program wrote the object.
 func parseList[T any](text []byte, table string) (list []T, exported bool, err error) {
 	var whole json.RawMessage // without the comments around it
-	if err := protocol.DecodeBody(text, &whole); err != nil {
+	if err := codec.DecodeBody(text, &whole); err != nil {
 		return nil, false, err
 	}
 	if bytes.HasPrefix(whole, []byte("{")) {
 		tables := entry{}
 		byName := map[string]T{}
-		err = protocol.DecodeBody(text, &tables)
+		err = codec.DecodeBody(text, &tables)
 		if err == nil && tables[table] != nil {
-			err = protocol.DecodeBody(tables[table], &byName)
+			err = codec.DecodeBody(tables[table], &byName)
 		}
 		for _, name := range slices.Sorted(maps.Keys(byName)) {
 			list = append(list, byName[name])
 		}
 		exported = tables["exportTime"] != nil || tables["dataVersion"] != nil
 	} else {
-		err = protocol.DecodeBody(text, &list)
+		err = codec.DecodeBody(text, &list)
 	}
 	if err == nil && len(list) == 0 {
 		err = errors.New("the list is empty")
@@ -239,7 +239,7 @@ func (e entry) checkFields(of reflect.Type, unknown func(name string, known []st
 		if inner.Kind() == reflect.Slice || inner.Kind() == reflect.Pointer {
 			inner = inner.Elem()
 		}
-		if inner.Kind() != reflect.Struct || protocol.DecodeBody(e[name], into) != nil {
+		if inner.Kind() != reflect.Struct || codec.DecodeBody(e[name], into) != nil {
 			continue
 		}
 		for _, part := range parts {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -34,7 +35,7 @@ func askLite[T any](
 	ctx context.Context,
 	t *tool,
 	brokers []string,
-	code protocol.RequestCode,
+	code codec.RequestCode,
 	header any,
 	titles string,
 	row func(*T) []any,
@@ -91,7 +92,7 @@ func askParent[T any](
 	ctx context.Context,
 	t *tool,
 	topic string,
-	code protocol.RequestCode,
+	code codec.RequestCode,
 	header any,
 	titles string,
 	row func(*T) []any,
@@ -121,7 +122,7 @@ func getBrokerLiteInfo(f *flags) action {
 			titles += ",#Parents"
 		}
 
-		row := func(i *protocol.BrokerLiteInfo) []any {
+		row := func(i *codec.BrokerLiteInfo) []any {
 			cells := []any{
 				i.CurrentLmqNum,
 				i.MaxLmqNum,
@@ -139,19 +140,19 @@ func getBrokerLiteInfo(f *flags) action {
 			}
 			return append(cells, strings.Join(parents, " "))
 		}
-		return askLite(ctx, t, brokers, protocol.RequestGetBrokerLiteInfo, nil, titles, row)
+		return askLite(ctx, t, brokers, codec.RequestGetBrokerLiteInfo, nil, titles, row)
 	}
 }
 
 func getParentTopicInfo(f *flags) action {
 	topic := parentFlag(f)
 	return func(ctx context.Context, t *tool) (any, error) {
-		header := protocol.ParentTopicHeader{Topic: *topic}
+		header := codec.ParentTopicHeader{Topic: *topic}
 		const titles = "#Lite Topics,#Expiration (min),#Groups"
-		row := func(i *protocol.ParentTopicInfo) []any {
+		row := func(i *codec.ParentTopicInfo) []any {
 			return []any{i.LiteTopicCount, i.TTL, strings.Join(i.Groups, " ")}
 		}
-		return askParent(ctx, t, *topic, protocol.RequestGetParentTopicInfo, header, titles, row)
+		return askParent(ctx, t, *topic, codec.RequestGetParentTopicInfo, header, titles, row)
 	}
 }
 
@@ -160,9 +161,9 @@ func getLiteTopicInfo(f *flags) action {
 	name := f.need("lite-topic", "l", "`name` of the lite topic")
 	clients := f.flag("show-client-id", "s", "list the subscribers instead of counting them")
 	return func(ctx context.Context, t *tool) (any, error) {
-		header := protocol.LiteTopicHeader{ParentTopic: *topic, LiteTopic: *name}
+		header := codec.LiteTopicHeader{ParentTopic: *topic, LiteTopic: *name}
 		const titles = "#Min Offset,#Max Offset,#Last Updated,#Subscribers"
-		row := func(i *protocol.LiteTopicInfo) []any {
+		row := func(i *codec.LiteTopicInfo) []any {
 			var subscribers any = len(i.Subscriber)
 			if *clients {
 				var all []string
@@ -179,7 +180,7 @@ func getLiteTopicInfo(f *flags) action {
 				subscribers,
 			}
 		}
-		return askParent(ctx, t, *topic, protocol.RequestGetLiteTopicInfo, header, titles, row)
+		return askParent(ctx, t, *topic, codec.RequestGetLiteTopicInfo, header, titles, row)
 	}
 }
 
@@ -189,7 +190,7 @@ func getLiteClientInfo(f *flags) action {
 	id := f.need("client-id", "c", "`id` of the consumer, see consumerConnection")
 	detail := f.flag("show-detail", "s", "also the names of up to 1000 lite topics")
 	return func(ctx context.Context, t *tool) (any, error) {
-		header := protocol.LiteClientHeader{
+		header := codec.LiteClientHeader{
 			ParentTopic: *topic,
 			Group:       *group,
 			ClientID:    *id,
@@ -200,7 +201,7 @@ func getLiteClientInfo(f *flags) action {
 			titles += ",#Names"
 		}
 
-		row := func(i *protocol.LiteClientInfo) []any {
+		row := func(i *codec.LiteClientInfo) []any {
 			var count any = i.LiteTopicCount
 			if i.LiteTopicCount < 0 {
 				count = "unknown client"
@@ -210,7 +211,7 @@ func getLiteClientInfo(f *flags) action {
 			}
 			return []any{count, stamp(i.LastAccessTime)}
 		}
-		return askParent(ctx, t, *topic, protocol.RequestGetLiteClientInfo, header, titles, row)
+		return askParent(ctx, t, *topic, codec.RequestGetLiteClientInfo, header, titles, row)
 	}
 }
 
@@ -220,13 +221,13 @@ func getLiteGroupInfo(f *flags) action {
 	name := f.text("lite-topic", "l", "", "only this lite `topic` (default all that the consumer group subscribes to)")
 	top := f.Int32P("top-k", "k", 10, "`number` of lite topics with the largest lag, per broker")
 	return func(ctx context.Context, t *tool) (any, error) {
-		header := protocol.LiteGroupHeader{
+		header := codec.LiteGroupHeader{
 			Group:     *group,
 			LiteTopic: *name,
 			TopK:      *top,
 		}
 		const titles = "#Lag,#Oldest Message,#Largest Lags"
-		row := func(i *protocol.LiteGroupInfo) []any {
+		row := func(i *codec.LiteGroupInfo) []any {
 			var largest []string
 			for _, l := range i.LagCountTopK {
 				largest = append(largest, fmt.Sprintf("%s=%d", l.LiteTopic, l.LagCount))
@@ -238,7 +239,7 @@ func getLiteGroupInfo(f *flags) action {
 				strings.Join(largest, " "),
 			}
 		}
-		return askParent(ctx, t, *topic, protocol.RequestGetLiteGroupInfo, header, titles, row)
+		return askParent(ctx, t, *topic, codec.RequestGetLiteGroupInfo, header, titles, row)
 	}
 }
 
@@ -252,8 +253,8 @@ func triggerLiteDispatch(f *flags) action {
 			return mastersOf(ctx, t, *topic, *broker)
 		}
 		return perBroker(ctx, t, masters, "trigger lite dispatch at %s success.", func(addr string) error {
-			header := protocol.LiteDispatchHeader{Group: *group, ClientID: *id}
-			return t.ask(ctx, addr, protocol.RequestTriggerLiteDispatch, header, nil, nil)
+			header := codec.LiteDispatchHeader{Group: *group, ClientID: *id}
+			return t.ask(ctx, addr, codec.RequestTriggerLiteDispatch, header, nil, nil)
 		})
 	}
 }

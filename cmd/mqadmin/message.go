@@ -13,7 +13,9 @@ import (
 	"unicode/utf8"
 
 	"rmq/client"
+	"rmq/internal/front/diagnose"
 	"rmq/internal/front/overview"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -456,7 +458,7 @@ func queryMsgByOffset(f *flags) action {
 
 // cqView is a piece of a consume queue.
 type cqView struct {
-	*protocol.QueryConsumeQueueBody
+	*codec.QueryConsumeQueueBody
 	Index int64 `json:"index"`
 }
 
@@ -507,7 +509,7 @@ func queryCq(f *flags) action {
 			}
 		}
 
-		body, err := t.admin.ConsumeQueue(ctx, *addr, *topic, *queue, *index, *count, *group)
+		body, err := diagnose.ConsumeQueue(ctx, t.admin, *addr, *topic, *queue, *index, *count, *group)
 		if err != nil {
 			return nil, err
 		}

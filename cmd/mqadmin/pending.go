@@ -11,6 +11,7 @@ import (
 	"rmq/client"
 	"rmq/internal/base/run"
 	"rmq/internal/front/overview"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/retire"
 	"rmq/remoting/protocol"
 )
@@ -116,8 +117,8 @@ func (q *pendingQuery) count(ctx context.Context, t *tool) (*pendingAt, error) {
 	ctx, cancel := context.WithTimeout(ctx, q.timeout+responseTime)
 	defer cancel()
 	b := &pendingAt{Broker: q.broker}
-	list := protocol.TopicList{TopicList: q.topics}
-	if err := overview.Ask(ctx, t.admin, addr, protocol.RequestGetPendingMessages, h, list, &b.Pending); err != nil {
+	list := codec.TopicList{TopicList: q.topics}
+	if err := overview.Ask(ctx, t.admin, addr, codec.RequestGetPendingMessages, h, list, &b.Pending); err != nil {
 		return nil, fmt.Errorf("cannot count the pending messages at %s: %w", q.broker, err)
 	}
 	return b, nil

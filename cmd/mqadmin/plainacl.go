@@ -12,7 +12,7 @@ import (
 	"rmq/cmd/internal/yamldocs"
 	"rmq/internal/base/config"
 	"rmq/internal/wire/acl"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // plainACL is the plain_acl.yml of RocketMQ 4.9.
@@ -63,7 +63,7 @@ func readPlainACL(file string) (all plainACL, err error) {
 
 // checkExisting returns an error if the broker at addr has one of users with other settings. Creating a user that exists
 // changes nothing.
-func checkExisting(ctx context.Context, t *tool, addr string, users []protocol.UserInfo) error {
+func checkExisting(ctx context.Context, t *tool, addr string, users []codec.UserInfo) error {
 	have, err := userNames(ctx, t, addr)
 	if err != nil && !isDenied(err) {
 		return err
@@ -72,7 +72,7 @@ func checkExisting(ctx context.Context, t *tool, addr string, users []protocol.U
 		if !slices.Contains(have, u.Username) {
 			continue
 		}
-		if err := t.ask(ctx, addr, protocol.RequestAuthCreateUser, &protocol.UserHeader{Username: u.Username}, &u, nil); err != nil {
+		if err := t.ask(ctx, addr, codec.RequestAuthCreateUser, &codec.UserHeader{Username: u.Username}, &u, nil); err != nil {
 			return fmt.Errorf("user %s: %w", u.Username, err)
 		}
 	}
@@ -108,8 +108,8 @@ func importACL(f *flags) action {
 		}
 
 		seen := listed{}
-		var users []protocol.UserInfo
-		var acls []protocol.ACLInfo
+		var users []codec.UserInfo
+		var acls []codec.ACLInfo
 		left := []string{}
 		for _, addr := range old.White {
 			left = append(left,
@@ -130,8 +130,8 @@ func importACL(f *flags) action {
 				return err
 			}
 			for i, u := range users {
-				userHeader := &protocol.UserHeader{Username: u.Username}
-				err := t.ask(ctx, addr, protocol.RequestAuthCreateUser, userHeader, &u, nil)
+				userHeader := &codec.UserHeader{Username: u.Username}
+				err := t.ask(ctx, addr, codec.RequestAuthCreateUser, userHeader, &u, nil)
 				if err != nil {
 					return fmt.Errorf("user %s: %w", u.Username, err)
 				}

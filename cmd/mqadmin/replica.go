@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"rmq/client"
+	"rmq/internal/front/diagnose"
 	"rmq/internal/front/overview"
 	"rmq/internal/server/witness"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -37,7 +39,7 @@ type nodeState struct {
 // epochsOf holds the epochs of one broker.
 type epochsOf struct {
 	Broker string `json:"broker"`
-	*protocol.EpochEntryCache
+	*codec.EpochEntryCache
 }
 
 type epochLists []epochsOf
@@ -69,7 +71,7 @@ func getBrokerEpoch(f *flags) action {
 				return epochLists{}, fmt.Errorf("broker %s: %w", *name, client.ErrNotFound)
 			}
 			out, err := gather(brokers, func(b overview.Node) (epochsOf, error) {
-				epochs, err := t.admin.Epochs(ctx, b.Addr)
+				epochs, err := diagnose.Epochs(ctx, t.admin, b.Addr)
 				if err != nil {
 					err = fmt.Errorf("broker %s: %w", b.Addr, err)
 				}
@@ -285,9 +287,9 @@ func (r promoted) text(p *page) {
 func masterBeside(ctx context.Context, t *tool, addr string) string {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	var info protocol.KVTable
-	h := &protocol.RuntimeInfoHeader{ReplicationOnly: true}
-	err := overview.Ask(ctx, t.admin, addr, protocol.RequestGetBrokerRuntimeInfo, h, nil, &info)
+	var info codec.KVTable
+	h := &codec.RuntimeInfoHeader{ReplicationOnly: true}
+	err := overview.Ask(ctx, t.admin, addr, codec.RequestGetBrokerRuntimeInfo, h, nil, &info)
 	if err != nil || witness.StateOf(info.Table).Phase != witness.Waiting {
 		return ""
 	}

@@ -7,13 +7,14 @@ import (
 	"time"
 
 	"rmq/internal/base/run"
-	"rmq/remoting/protocol"
+	"rmq/internal/front/diagnose"
+	"rmq/internal/wire/codec"
 )
 
 // scrubRow is the status of one broker's scrubber.
 type scrubRow struct {
 	Broker string `json:"broker"`
-	protocol.ScrubStatus
+	codec.ScrubStatus
 }
 
 type scrubList []scrubRow
@@ -61,7 +62,7 @@ func scrub(f *flags) action {
 		// All brokers begin before the first is waited for.
 		until := map[string]int64{}
 		rows, err := gather(addrs, func(addr string) (scrubRow, error) {
-			st, err := t.admin.ScrubStatus(ctx, addr)
+			st, err := diagnose.ScrubStatus(ctx, t.admin, addr)
 			if err != nil || !*start && !*wait && !*acceptLoss {
 				return scrubRow{addr, st}, err
 			}
@@ -85,7 +86,7 @@ func awaitCycle(ctx context.Context, t *tool, r *scrubRow, cycles int64) error {
 		if !run.Sleep(ctx, scrubPoll, nil) {
 			return context.Cause(ctx)
 		}
-		st, err := t.admin.ScrubStatus(ctx, r.Broker)
+		st, err := diagnose.ScrubStatus(ctx, t.admin, r.Broker)
 		if err != nil {
 			return err
 		}

@@ -11,6 +11,8 @@ import (
 
 	"rmq/client"
 	"rmq/internal/base/run"
+	"rmq/internal/front/diagnose"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -258,7 +260,7 @@ type topicState struct {
 func (s *topicState) text(p *page) {
 	p.columns(s.Queues)
 	p.line("")
-	p.line("Topic Put TPS: %s", protocol.AppendDouble(nil, s.PutTPS))
+	p.line("Topic Put TPS: %s", codec.AppendDouble(nil, s.PutTPS))
 }
 
 func topicStatus(f *flags) action {
@@ -428,7 +430,7 @@ func traffic(
 		if !ok {
 			continue
 		}
-		s, err := t.admin.Stats(ctx, addr, stat, key)
+		s, err := diagnose.Stats(ctx, t.admin, addr, stat, key)
 		if err != nil {
 			continue
 		}
@@ -439,6 +441,6 @@ func traffic(
 }
 
 // daySum returns the count of the last day. While that is zero, it falls back to the hour and then to the minute.
-func daySum(s *protocol.BrokerStatsData) int64 {
+func daySum(s *codec.BrokerStatsData) int64 {
 	return cmp.Or(s.StatsDay.Sum, s.StatsHour.Sum, s.StatsMinute.Sum)
 }

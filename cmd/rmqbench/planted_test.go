@@ -22,6 +22,7 @@ import (
 	"rmq/internal/lab/labtest"
 	"rmq/internal/measure/results"
 	"rmq/internal/namesrv"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -85,15 +86,15 @@ func awaitStop() {
 	<-stop
 }
 
-func isSend(code protocol.RequestCode) bool { return code == protocol.RequestSendMessageV2 }
+func isSend(code codec.RequestCode) bool { return code == codec.RequestSendMessageV2 }
 
-func loseSome() func(*remoting.Conn, *protocol.Command) *protocol.Command {
+func loseSome() func(*remoting.Conn, *codec.Command) *codec.Command {
 	var sends atomic.Int64
-	return func(_ *remoting.Conn, req *protocol.Command) *protocol.Command {
+	return func(_ *remoting.Conn, req *codec.Command) *codec.Command {
 		if sends.Add(1)%lostEvery != 0 {
 			return nil
 		}
-		return protocol.NewResponse(req, protocol.ResponseSuccess, "")
+		return codec.NewResponse(req, protocol.ResponseSuccess, "")
 	}
 }
 

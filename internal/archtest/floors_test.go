@@ -87,6 +87,7 @@ var never = map[string][]string{
 	"rmq/internal/disk/format":       {"rmq/internal/base/vfs", "rmq/internal/base/run", "rmq/internal/base/watermark", "rmq/message"},
 	"rmq/internal/wire/filter":       {"rmq/internal/base/vfs", "rmq/internal/base/run", "rmq/internal/base/watermark", "rmq/internal/base/config", "rmq/message"},
 	"rmq/remoting/protocol":          {"rmq/internal/base/vfs", "rmq/internal/base/run", "rmq/internal/base/watermark", "rmq/internal/base/config", "rmq/message", "rmq/engine", "net"},
+	"rmq/internal/wire/codec":        {"rmq/internal/base/vfs", "rmq/internal/base/run", "rmq/internal/base/watermark", "rmq/internal/base/config", "rmq/message", "rmq/engine", "net"},
 	"rmq/engine/internal/mappedfile": {"rmq/message"},
 	"rmq/internal/wire/acl":          {"rmq/message", "rmq/engine", "rmq/internal/base/vfs"},
 	"rmq/engine":                     {"github.com/spf13", "github.com/HdrHistogram", "net/http"},
@@ -125,6 +126,7 @@ var only = map[string][]string{
 var neverDirect = map[string][]string{
 	"rmq/message":              {"os", "net"},
 	"rmq/remoting/protocol":    {"os", "net", "time"},
+	"rmq/internal/wire/codec":  {"os", "net", "time"},
 	"rmq/internal/disk/format": {"os", "net", "time"},
 	"rmq/engine":               {"golang.org/x/sys/unix", "github.com/edsrzf/mmap-go", "syscall"},
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -40,7 +41,7 @@ func TestDisabledBucketHasOnlyUploads(t *testing.T) {
 	p.send("Old", 0, "kept")
 	p.send("New", 0, "kept")
 	require.Len(t, p.pop(popRequest("P", "New", time.Minute, 0, "initMode=0")), 1)
-	p.ask(request(protocol.RequestUpdateConsumerOffset, "consumerGroup", "P", "topic", "Old", "queueId", "0", "commitOffset", "1"), nil)
+	p.ask(request(codec.RequestUpdateConsumerOffset, "consumerGroup", "P", "topic", "Old", "queueId", "0", "commitOffset", "1"), nil)
 	require.Len(t, p.pop(popRequest("P", "Old", time.Minute, eventually)), 1)
 }
 

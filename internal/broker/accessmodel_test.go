@@ -15,6 +15,7 @@ import (
 	"rmq/internal/broker/core/names"
 	"rmq/internal/disk/objectstore/s3test"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -110,11 +111,11 @@ func (m *accessModel) found(team string) {
 	for _, resource := range []string{topic, group, dead} {
 		m.grant(team, resource, plainPolicy{[]string{"Pub", "Sub"}, true})
 	}
-	stored := func(req *protocol.Command) message.Record {
+	stored := func(req *codec.Command) message.Record {
 		id, err := message.ParseID(root.ask(req, nil).GetString("msgId"))
 		require.NoError(m.t, err)
 		root.dispatched()
-		return parseRecords(m.t, root.ask(request(protocol.RequestViewMessageByID, "offset", fmt.Sprint(id.Pos)), nil).Body)[0]
+		return parseRecords(m.t, root.ask(request(codec.RequestViewMessageByID, "offset", fmt.Sprint(id.Pos)), nil).Body)[0]
 	}
 	add := func(r message.Record, needs ...string) {
 		m.messages = append(m.messages, waiting{r, team, append(needs, topic)})
@@ -138,14 +139,14 @@ func (m *accessModel) found(team string) {
 
 func (m *accessModel) create(name string) {
 	m.users[name] = &plainUser{password: fmt.Sprint(m.rng.Int()), exists: true, policies: map[string]plainPolicy{}}
-	m.root().ask(withBody(request(protocol.RequestAuthCreateUser, "username", name), protocol.UserInfo{Password: m.users[name].password}), nil)
+	m.root().ask(withBody(request(codec.RequestAuthCreateUser, "username", name), codec.UserInfo{Password: m.users[name].password}), nil)
 }
 
 func (m *accessModel) grant(name, resource string, p plainPolicy) {
 	m.t.Log("policy of", name, resource, p)
-	e := protocol.PolicyEntryInfo{Resource: resource, Actions: p.actions, Decision: map[bool]string{true: "Allow", false: "Deny"}[p.allow]}
-	acl := protocol.ACLInfo{Policies: []protocol.PolicyInfo{{Entries: []protocol.PolicyEntryInfo{e}}}}
-	m.root().ask(withBody(request(protocol.RequestAuthUpdateACL, "subject", "User:"+name), acl), nil)
+	e := codec.PolicyEntryInfo{Resource: resource, Actions: p.actions, Decision: map[bool]string{true: "Allow", false: "Deny"}[p.allow]}
+	acl := codec.ACLInfo{Policies: []codec.PolicyInfo{{Entries: []codec.PolicyEntryInfo{e}}}}
+	m.root().ask(withBody(request(codec.RequestAuthUpdateACL, "subject", "User:"+name), acl), nil)
 	m.users[name].policies[resource] = p
 }
 
@@ -154,9 +155,9 @@ func oneOf[T any](rng *rand.Rand, all ...T) T { return all[rng.IntN(len(all))] }
 func (m *accessModel) changeRights() {
 	name := oneOf(m.rng, modelTeams...)
 	u := m.users[name]
-	update := func(change protocol.UserInfo) {
+	update := func(change codec.UserInfo) {
 		m.t.Log("update", name, change)
-		m.root().ask(withBody(request(protocol.RequestAuthUpdateUser, "username", name), change), nil)
+		m.root().ask(withBody(request(codec.RequestAuthUpdateUser, "username", name), change), nil)
 	}
 	switch n := m.rng.IntN(20); {
 	case !u.exists:
@@ -164,20 +165,20 @@ func (m *accessModel) changeRights() {
 		m.grant(name, "Group:*", plainPolicy{[]string{"Pub", "Sub"}, true})
 	case u.disabled, n == 0:
 		u.disabled = !u.disabled
-		update(protocol.UserInfo{UserStatus: map[bool]string{true: protocol.UserDisabled, false: protocol.UserEnabled}[u.disabled]})
+		update(codec.UserInfo{UserStatus: map[bool]string{true: codec.UserDisabled, false: codec.UserEnabled}[u.disabled]})
 	case n == 1:
 		m.t.Log("delete", name)
 		u.exists = false
-		m.root().ask(request(protocol.RequestAuthDeleteUser, "username", name), nil)
+		m.root().ask(request(codec.RequestAuthDeleteUser, "username", name), nil)
 	case n == 2:
 		m.users[name+" before"] = &plainUser{password: u.password}
 		u.password += "x"
-		update(protocol.UserInfo{Password: u.password})
+		update(codec.UserInfo{Password: u.password})
 	case n < 7 && len(u.policies) > 0:
 		resource := oneOf(m.rng, slices.Sorted(maps.Keys(u.policies))...)
 		m.t.Log("revoke", name, resource)
 		delete(u.policies, resource)
-		m.root().ask(request(protocol.RequestAuthDeleteACL, "subject", "User:"+name, "resource", resource), nil)
+		m.root().ask(request(codec.RequestAuthDeleteACL, "subject", "User:"+name, "resource", resource), nil)
 	default:
 		resource := oneOf(m.rng, "Topic:a", "Topic:b", "Topic:*", "Group:a", "Group:b", "Group:*", "Topic:%DLQ%a", "Topic:%DLQ%b")
 		actions := oneOf(m.rng, []string{"Sub"}, []string{"Pub", "Sub"})
@@ -243,7 +244,7 @@ func (m *accessModel) check(b *Broker, settled bool) {
 	for who, u := range m.users {
 		name, _, _ := strings.Cut(strings.TrimPrefix(who, "stranger"), " ")
 		p := connectAs(m.t, b, name, u.password)
-		try := func(way string, req *protocol.Command, want bool, worked func(resp *protocol.Command) bool) {
+		try := func(way string, req *codec.Command, want bool, worked func(resp *codec.Command) bool) {
 			resp := p.call(req.Clone())
 			// A busy machine can cause an election, which is no verdict on rights.
 			for end := time.Now().Add(eventually); want && settled && !worked(resp) && time.Now().Before(end); resp = p.call(req.Clone()) {
@@ -267,21 +268,21 @@ func (m *accessModel) check(b *Broker, settled bool) {
 	}
 }
 
-type attempt func(way string, req *protocol.Command, want bool, worked func(resp *protocol.Command) bool)
+type attempt func(way string, req *codec.Command, want bool, worked func(resp *codec.Command) bool)
 
 func (m *accessModel) tryReads(b *Broker, u *plainUser, w *waiting, try attempt) {
 	place := string(w.Topic)
 	kind, _, _ := strings.Cut(string(w.Body), " of ")
 	may := !slices.ContainsFunc(w.needs, func(r string) bool { return !u.may("Sub", r) })
-	gives := func(resp *protocol.Command) bool { return bytes.Contains(resp.Body, w.Body) }
-	pull := func(group string) *protocol.Command {
+	gives := func(resp *codec.Command) bool { return bytes.Contains(resp.Body, w.Body) }
+	pull := func(group string) *codec.Command {
 		return pullRequest(group, place, int(w.QueueID), w.QueueOffset, "*", 0)
 	}
 
-	try("view "+kind, request(protocol.RequestViewMessageByID, "offset", fmt.Sprint(w.PhysicalOffset)), may, gives)
+	try("view "+kind, request(codec.RequestViewMessageByID, "offset", fmt.Sprint(w.PhysicalOffset)), may, gives)
 	try("browse "+kind, pull(names.ToolsGroup), may, gives)
 	if !m.inBucket { // which has no index
-		try("search "+kind, request(protocol.RequestQueryMessage, "topic", place, "key", "k", "maxNum", "32",
+		try("search "+kind, request(codec.RequestQueryMessage, "topic", place, "key", "k", "maxNum", "32",
 			"beginTimestamp", "0", "endTimestamp", fmt.Sprint(w.StoreTimestamp+1000)), may, gives)
 	}
 	consumed := strings.HasSuffix(place, w.team) // not a topic that all teams share
@@ -292,22 +293,22 @@ func (m *accessModel) tryReads(b *Broker, u *plainUser, w *waiting, try attempt)
 		}
 		try("pull", pull(group), member, gives)
 		lite := pull(group)
-		lite.Code = int32(protocol.RequestLitePullMessage)
+		lite.Code = int32(codec.RequestLitePullMessage)
 		try("lite pull", lite, member, gives)
 		// A pop that works takes the message, so only its admission is compared.
-		passes := func(resp *protocol.Command) bool { return resp.Code != int32(protocol.ResponseNoPermission) }
+		passes := func(resp *codec.Command) bool { return resp.Code != int32(protocol.ResponseNoPermission) }
 		if !member {
 			passes = gives
 		}
 		if !member || b.lead.Leads() && place == w.team {
-			try("peek", request(protocol.RequestPeekMessage, "consumerGroup", group, "topic", place, "queueId", "-1", "maxMsgNums", "32"), member, passes)
+			try("peek", request(codec.RequestPeekMessage, "consumerGroup", group, "topic", place, "queueId", "-1", "maxMsgNums", "32"), member, passes)
 			try("pop", popRequest(group, place, time.Hour, 0, fmt.Sprint("initMode=", map[bool]int{true: 1}[member])), member, passes)
 		}
 	}
 }
 
 func tryWrites(u *plainUser, w *waiting, try attempt) {
-	stored := func(resp *protocol.Command) bool { return resp.Err() == nil }
+	stored := func(resp *codec.Command) bool { return resp.Err() == nil }
 	topic := "Topic:" + w.team
 	try("send", sendRequest(w.team, 1, "x"), u.may("Pub", topic), stored)
 	try("send timed", sendRequest(w.team, 1, "x", "TIMER_DELAY_SEC", "3600"), u.may("Pub", topic), stored)

@@ -16,6 +16,7 @@ import (
 	"rmq/internal/broker/brokertest"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/broker/core/tablelog"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -74,7 +75,7 @@ func TestPairChanges(t *testing.T) {
 	}, eventually, 5*time.Millisecond)
 
 	// The master may write a table into its log at any moment, so the two answers can differ for a while.
-	var mine, copied protocol.EpochEntryCache
+	var mine, copied codec.EpochEntryCache
 	for deadline := time.Now().Add(eventually); ; {
 		mine, copied = m.epochs(), s.epochs()
 		require.EqualValues(t, 1, copied.BrokerID)
@@ -84,7 +85,7 @@ func TestPairChanges(t *testing.T) {
 			break
 		}
 	}
-	require.Equal(t, []protocol.EpochEntry{{Epoch: 1, EndOffset: mine.MaxOffset}}, mine.EpochList)
+	require.Equal(t, []codec.EpochEntry{{Epoch: 1, EndOffset: mine.MaxOffset}}, mine.EpochList)
 	require.Equal(t, mine, copied)
 
 	text := scraped(master)
@@ -94,26 +95,26 @@ func TestPairChanges(t *testing.T) {
 	}
 	require.Contains(t, scraped(slave), `role="follower"} 0`)
 
-	require.Contains(t, m.require(m.call(request(protocol.RequestPromoteReplica)), protocol.ResponseSystemError), "leads already")
-	require.Contains(t, m.require(m.call(request(protocol.RequestTransferLeader, "peer", "n7")), protocol.ResponseSystemError), "not a connected slave")
-	s.require(s.call(request(protocol.RequestMergeOffsets)), protocol.ResponseServiceNotAvailable)
+	require.Contains(t, m.require(m.call(request(codec.RequestPromoteReplica)), protocol.ResponseSystemError), "leads already")
+	require.Contains(t, m.require(m.call(request(codec.RequestTransferLeader, "peer", "n7")), protocol.ResponseSystemError), "not a connected slave")
+	s.require(s.call(request(codec.RequestMergeOffsets)), protocol.ResponseServiceNotAvailable)
 	require.NoError(t, stopBroker(master))
-	var resp *protocol.Command
+	var resp *codec.Command
 	require.Eventually(t, func() bool { // its master's bye may still be on its way
-		resp = s.call(request(protocol.RequestPromoteReplica))
+		resp = s.call(request(codec.RequestPromoteReplica))
 		return resp.Code == int32(protocol.ResponseSuccess)
 	}, eventually, time.Millisecond)
 	var did protocol.PromoteResponse
-	require.NoError(t, protocol.DecodeExt(resp, &did))
+	require.NoError(t, codec.DecodeExt(resp, &did))
 	require.Positive(t, did.Epoch)
 	require.GreaterOrEqual(t, did.End, mine.MaxOffset)
 	require.Zero(t, did.MayLose)
 	awaitRole(t, slave, true)
 	after := s.epochs()
 	require.GreaterOrEqual(t, after.MaxOffset, did.End)
-	require.Equal(t, protocol.EpochEntryCache{
+	require.Equal(t, codec.EpochEntryCache{
 		ClusterName: "DefaultCluster", BrokerName: "broker-a", BrokerID: 0, MaxOffset: after.MaxOffset,
-		EpochList: []protocol.EpochEntry{{Epoch: 1, EndOffset: did.End}, {Epoch: did.Epoch, StartOffset: did.End, EndOffset: after.MaxOffset}},
+		EpochList: []codec.EpochEntry{{Epoch: 1, EndOffset: did.End}, {Epoch: did.Epoch, StartOffset: did.End, EndOffset: after.MaxOffset}},
 	}, after)
 	s.require(s.call(sendRequest("T", 0, "after")), protocol.ResponseSlaveNotAvailable) // it leads in the mode of its master
 }
@@ -128,15 +129,15 @@ func TestNoEpochs(t *testing.T) {
 		return replication.NewPlain(s, events), nil
 	}
 	p := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir()), Open: open}))
-	require.Equal(t, "broker-a 0 has no epochs: its log is kept without replication", p.require(p.call(request(protocol.RequestGetBrokerEpochCache)), protocol.ResponseSystemError))
+	require.Equal(t, "broker-a 0 has no epochs: its log is kept without replication", p.require(p.call(request(codec.RequestGetBrokerEpochCache)), protocol.ResponseSystemError))
 }
 
 // epochs asks who led when.
-func (p *peer) epochs() (c protocol.EpochEntryCache) {
+func (p *peer) epochs() (c codec.EpochEntryCache) {
 	p.tb.Helper()
-	resp := p.call(request(protocol.RequestGetBrokerEpochCache))
+	resp := p.call(request(codec.RequestGetBrokerEpochCache))
 	p.require(resp, protocol.ResponseSuccess)
-	require.NoError(p.tb, protocol.DecodeBody(resp.Body, &c))
+	require.NoError(p.tb, codec.DecodeBody(resp.Body, &c))
 	return c
 }
 
@@ -168,13 +169,13 @@ func TestGroupChanges(t *testing.T) {
 	old := leader()
 	next := (old + 1) % 3
 	p := connect(t, nodes[old])
-	p.require(p.call(request(protocol.RequestTransferLeader, "peer", "n"+strconv.Itoa(next))), protocol.ResponseSuccess)
+	p.require(p.call(request(codec.RequestTransferLeader, "peer", "n"+strconv.Itoa(next))), protocol.ResponseSuccess)
 	require.Eventually(t, func() bool {
 		return nodes[next].lead.Leads() && nodes[old].Replication().Role == replication.Follower
 	}, eventually, 5*time.Millisecond)
-	remark := p.require(p.call(request(protocol.RequestTransferLeader)), protocol.ResponseServiceNotAvailable)
+	remark := p.require(p.call(request(codec.RequestTransferLeader)), protocol.ResponseServiceNotAvailable)
 	require.Contains(t, remark, nodes[next].env.Conf().ClientAddr())
-	require.Contains(t, p.require(p.call(request(protocol.RequestPromoteReplica)), protocol.ResponseSystemError), "transferLeader")
+	require.Contains(t, p.require(p.call(request(codec.RequestPromoteReplica)), protocol.ResponseSystemError), "transferLeader")
 
 	// What a client commits at a node that led before goes to the leader, and does not outlive what it has committed there since.
 	read := func(n *Broker) int64 {
@@ -195,14 +196,14 @@ func TestGroupChanges(t *testing.T) {
 	p = connect(t, nodes[old])
 	leads := connect(t, nodes[next])
 	leads.require(leads.call(topicRequest("Gone")), protocol.ResponseSuccess)
-	p.require(p.call(request(protocol.RequestDeleteTopicInBroker, "topic", "Gone")), protocol.ResponseSuccess)
+	p.require(p.call(request(codec.RequestDeleteTopicInBroker, "topic", "Gone")), protocol.ResponseSuccess)
 	require.Nil(t, nodes[next].Topics.Get("Gone"))
 	require.Eventually(t, func() bool { return nodes[old].Topics.Get("Gone") == nil }, eventually, 5*time.Millisecond)
-	p.require(p.call(request(protocol.RequestDeleteTopicInBroker, "topic", "Gone", rpc.ExtRelayed, "true")), protocol.ResponseServiceNotAvailable)
+	p.require(p.call(request(codec.RequestDeleteTopicInBroker, "topic", "Gone", rpc.ExtRelayed, "true")), protocol.ResponseServiceNotAvailable)
 
 	p = connect(t, nodes[next])
-	change := func(pairs ...string) *protocol.Command {
-		return p.call(request(protocol.RequestChangeMember, pairs...))
+	change := func(pairs ...string) *codec.Command {
+		return p.call(request(codec.RequestChangeMember, pairs...))
 	}
 	require.Contains(t, p.require(change("action", "burn", "peer", "n1"), protocol.ResponseInvalidParameter), "add, promote or remove")
 	require.Contains(t, p.require(change("action", "add", "peer", "n7", "addr", "nowhere"), protocol.ResponseInvalidParameter), "host:port")
@@ -213,17 +214,17 @@ func TestGroupChanges(t *testing.T) {
 	p.require(p.send("T", 0, "goes on"), protocol.ResponseSuccess)
 
 	// What operators see of it: the first message, though the log begins otherwise, and whom a node follows.
-	var kv protocol.KVTable
+	var kv codec.KVTable
 	require.Eventually(t, func() bool {
-		require.NoError(t, protocol.DecodeBody(p.call(request(protocol.RequestGetBrokerRuntimeInfo)).Body, &kv))
+		require.NoError(t, codec.DecodeBody(p.call(request(codec.RequestGetBrokerRuntimeInfo)).Body, &kv))
 		at, err := strconv.ParseInt(kv.Table["earliestMessageTimeStamp"], 10, 64)
 		return err == nil && at > time.Now().Add(-time.Hour).UnixMilli()
 	}, eventually, 5*time.Millisecond)
-	var state protocol.HARuntimeInfo
+	var state codec.HARuntimeInfo
 	f := connect(t, nodes[3-old-next])
-	require.NoError(t, protocol.DecodeBody(f.call(request(protocol.RequestGetBrokerHAStatus)).Body, &state))
+	require.NoError(t, codec.DecodeBody(f.call(request(codec.RequestGetBrokerHAStatus)).Body, &state))
 	require.Equal(t, nodes[next].env.Conf().ClientAddr(), state.HAClientRuntimeInfo.MasterAddr)
-	var lead, follows protocol.EpochEntryCache
+	var lead, follows codec.EpochEntryCache
 	require.Eventually(t, func() bool { // the group saves documents in its log at any time
 		lead, follows = p.epochs(), f.epochs()
 		return slices.Equal(lead.EpochList, follows.EpochList)

@@ -9,12 +9,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
 // topicRequest is UPDATE_AND_CREATE_TOPIC as mqadmin sends it, with fields replaced.
-func topicRequest(topic string, replace ...string) *protocol.Command {
-	req := request(protocol.RequestUpdateAndCreateTopic, "topic", topic, "defaultTopic", "TBW102", "readQueueNums", "4", "writeQueueNums", "4",
+func topicRequest(topic string, replace ...string) *codec.Command {
+	req := request(codec.RequestUpdateAndCreateTopic, "topic", topic, "defaultTopic", "TBW102", "readQueueNums", "4", "writeQueueNums", "4",
 		"perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0", "order", "false")
 	for i := 0; i < len(replace); i += 2 {
 		with(req, replace[i], replace[i+1])
@@ -76,8 +77,8 @@ func TestUpdateTopic(t *testing.T) {
 	version := func() int64 { return p.b.Topics.DataVersion().Counter }
 	v := version()
 	p.ask(topicRequest("T", "attributes", "+message.type=FIFO,+reserve.time=-1", "order", "true", "topicSysFlag", "2"), nil)
-	var c protocol.TopicConfigAndMapping
-	get := request(protocol.RequestGetTopicConfig, "topic", "T", "lo", "true")
+	var c codec.TopicConfigAndMapping
+	get := request(codec.RequestGetTopicConfig, "topic", "T", "lo", "true")
 	p.ask(get, &c)
 	require.Equal(t, protocol.TopicConfig{
 		TopicName: "T", ReadQueueNums: 4, WriteQueueNums: 4, Perm: 6, TopicFilterType: "SINGLE_TAG", TopicSysFlag: 2, Order: true,
@@ -94,19 +95,19 @@ func TestUpdateTopic(t *testing.T) {
 	p.ask(topicRequest("Batches", "attributes", "+queue.type=BatchCQ"), nil)
 	require.Equal(t, map[string]string{"queue.type": "SimpleCQ"}, p.b.Topics.Get("Batches").Attributes)
 
-	require.Contains(t, p.refused(request(protocol.RequestGetTopicConfig, "topic", "Nope"), protocol.ResponseTopicNotExist), "No topic in this broker. topic: Nope")
+	require.Contains(t, p.refused(request(codec.RequestGetTopicConfig, "topic", "Nope"), protocol.ResponseTopicNotExist), "No topic in this broker. topic: Nope")
 
 	// A list is taken as a whole: the unchanged first one does not end it, and one bad name refuses it.
-	list := protocol.TopicConfigList{TopicConfigList: []*protocol.TopicConfig{protocol.NewTopicConfig("A", 1), protocol.NewTopicConfig("B", 2)}}
-	p.ask(withBody(request(protocol.RequestUpdateAndCreateTopicList), list), nil)
+	list := codec.TopicConfigList{TopicConfigList: []*protocol.TopicConfig{protocol.NewTopicConfig("A", 1), protocol.NewTopicConfig("B", 2)}}
+	p.ask(withBody(request(codec.RequestUpdateAndCreateTopicList), list), nil)
 	list.TopicConfigList = append(list.TopicConfigList, protocol.NewTopicConfig("C", 3))
-	p.ask(withBody(request(protocol.RequestUpdateAndCreateTopicList), list), nil)
+	p.ask(withBody(request(codec.RequestUpdateAndCreateTopicList), list), nil)
 	require.NotNil(t, p.b.Topics.Get("C"))
 	list.TopicConfigList = []*protocol.TopicConfig{protocol.NewTopicConfig("D", 1), protocol.NewTopicConfig("bad name", 1)}
-	p.refused(withBody(request(protocol.RequestUpdateAndCreateTopicList), list), protocol.ResponseInvalidParameter)
+	p.refused(withBody(request(codec.RequestUpdateAndCreateTopicList), list), protocol.ResponseInvalidParameter)
 	require.Nil(t, p.b.Topics.Get("D"))
-	p.refused(withBody(request(protocol.RequestUpdateAndCreateTopicList), `{"topicConfigList":[null]}`), protocol.ResponseInvalidParameter)
-	p.refused(withBody(request(protocol.RequestUpdateAndCreateTopicList), `{"topicConfigList":`), protocol.ResponseSystemError)
+	p.refused(withBody(request(codec.RequestUpdateAndCreateTopicList), `{"topicConfigList":[null]}`), protocol.ResponseInvalidParameter)
+	p.refused(withBody(request(codec.RequestUpdateAndCreateTopicList), `{"topicConfigList":`), protocol.ResponseSystemError)
 }
 
 // Queues go away for readers and writers without a message lost: what is in them is there again when
@@ -119,12 +120,12 @@ func TestQueuesShrinkAndGrow(t *testing.T) {
 	p.send("T", 3, "from an old route")
 	p.dispatched()
 	require.Len(t, p.pull("G", "T", 3, 0, "*", 0).records, 2)
-	p.ask(request(protocol.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "3", "commitOffset", "1"), nil)
+	p.ask(request(codec.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "3", "commitOffset", "1"), nil)
 	p.ask(topicRequest("T", "readQueueNums", "2", "writeQueueNums", "2"), nil)
 	require.Equal(t, protocol.ResponseInvalidParameter, p.pull("G", "T", 3, 0, "*", 0).code)
 	require.Equal(t, protocol.ResponseInvalidParameter.String(), protocol.ResponseCode(p.call(sendRequest("T", 3, "x")).Code).String())
 	p.ask(topicRequest("T"), nil)
-	resp := p.ask(request(protocol.RequestQueryConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "3"), nil)
+	resp := p.ask(request(codec.RequestQueryConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "3"), nil)
 	require.Equal(t, "1", resp.GetString("offset"))
 	require.Equal(t, []string{"from an old route"}, p.pull("G", "T", 3, 1, "*", 0).bodies())
 }
@@ -137,9 +138,9 @@ func TestDeleteTopic(t *testing.T) {
 	}
 	p.dispatched()
 	p.pull("G", "T", 0, 0, "*", 0)
-	p.ask(request(protocol.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "2"), nil)
-	del := func(topic string) *protocol.Command {
-		return request(protocol.RequestDeleteTopicInBroker, "topic", topic)
+	p.ask(request(codec.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "2"), nil)
+	del := func(topic string) *codec.Command {
+		return request(codec.RequestDeleteTopicInBroker, "topic", topic)
 	}
 	require.Contains(t, p.refused(del(" "), protocol.ResponseInvalidParameter), "blank")
 	require.Contains(t, p.refused(del("SCHEDULE_TOPIC_XXXX"), protocol.ResponseInvalidParameter), "conflict with system topic")
@@ -148,7 +149,7 @@ func TestDeleteTopic(t *testing.T) {
 	require.Nil(t, p.b.Topics.Get("T"))
 	require.Empty(t, p.b.Offsets.TopicsOf("G"))
 	require.Equal(t, protocol.ResponseTopicNotExist, p.pull("G", "T", 0, 0, "*", 0).code)
-	p.refused(request(protocol.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "2"), protocol.ResponseTopicNotExist)
+	p.refused(request(codec.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "2"), protocol.ResponseTopicNotExist)
 	resp := p.send("T", 0, "again")
 	require.Equal(t, "3", resp.GetString("queueOffset"), "offsets are not used twice")
 	p.dispatched()
@@ -162,7 +163,7 @@ func TestListTopics(t *testing.T) {
 	p := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir())}))
 	p.ask(topicRequest("T"), nil)
 	var all protocol.TopicConfigWrapper
-	resp := p.ask(request(protocol.RequestGetAllTopicConfig), &all)
+	resp := p.ask(request(codec.RequestGetAllTopicConfig), &all)
 	require.Equal(t, strconv.Itoa(p.b.Topics.Len()), resp.GetString("totalTopicNum"))
 	require.Len(t, all.TopicConfigTable, p.b.Topics.Len())
 	require.Equal(t, p.b.Topics.DataVersion(), all.DataVersion)
@@ -171,15 +172,15 @@ func TestListTopics(t *testing.T) {
 	got := map[string]bool{}
 	for seq := 0; seq < p.b.Topics.Len(); seq += 4 {
 		var page protocol.TopicConfigWrapper
-		p.ask(request(protocol.RequestGetAllTopicConfig, "topicSeq", strconv.Itoa(seq), "maxTopicNum", "4", "dataVersion", "{}"), &page)
+		p.ask(request(codec.RequestGetAllTopicConfig, "topicSeq", strconv.Itoa(seq), "maxTopicNum", "4", "dataVersion", "{}"), &page)
 		require.LessOrEqual(t, len(page.TopicConfigTable), 4)
 		for name := range page.TopicConfigTable {
 			got[name] = true
 		}
 	}
 	require.Len(t, got, p.b.Topics.Len())
-	var list protocol.TopicList
-	p.ask(request(protocol.RequestGetSystemTopicListFromBroker), &list)
+	var list codec.TopicList
+	p.ask(request(codec.RequestGetSystemTopicListFromBroker), &list)
 	require.Contains(t, list.TopicList, "TBW102")
 	require.Contains(t, list.TopicList, "broker-a")
 	require.NotContains(t, list.TopicList, "T")
@@ -202,54 +203,54 @@ func TestTopicAndConsumeStats(t *testing.T) {
 	require.NoError(t, err)
 
 	var stats protocol.TopicStatsTable
-	resp := p.ask(request(protocol.RequestGetTopicStatsInfo, "topic", "T"), &stats)
+	resp := p.ask(request(codec.RequestGetTopicStatsInfo, "topic", "T"), &stats)
 	require.Equal(t, map[protocol.MessageQueue]protocol.TopicOffset{q(0): {}, q(1): {MaxOffset: 5, LastUpdateTimestamp: last}, q(2): {}}, stats.OffsetTable)
 	require.Contains(t, string(resp.Body), `{"brokerName":"broker-a","queueId":1,"topic":"T"}:{`)
-	require.Contains(t, p.refused(request(protocol.RequestGetTopicStatsInfo, "topic", "U"), protocol.ResponseTopicNotExist), "topic[U] not exist")
+	require.Contains(t, p.refused(request(codec.RequestGetTopicStatsInfo, "topic", "U"), protocol.ResponseTopicNotExist), "topic[U] not exist")
 
 	p.beat("c", "G", "T")
-	p.ask(request(protocol.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "1", "commitOffset", "2"), nil)
+	p.ask(request(codec.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "1", "commitOffset", "2"), nil)
 	p.pull("G", "T", 1, 2, "*", 0)
 	var cs protocol.ConsumeStats
-	p.ask(request(protocol.RequestGetConsumeStats, "consumerGroup", "G", "topic", ""), &cs)
+	p.ask(request(codec.RequestGetConsumeStats, "consumerGroup", "G", "topic", ""), &cs)
 	second, err := p.b.store.StoreTime("T", 1, 1)
 	require.NoError(t, err)
 	require.Equal(t, map[protocol.MessageQueue]protocol.OffsetWrapper{q(0): {}, q(1): {BrokerOffset: 5, ConsumerOffset: 2, PullOffset: 5, LastTimestamp: second, OldestTimestamp: p.b.store.StoreTimeOr("T", 1, 2, -1)}}, cs.OffsetTable)
 	p.beat("c", "G", "Other") // online, and not interested in T any more
-	p.ask(request(protocol.RequestGetConsumeStats, "consumerGroup", "G", "topic", "T"), &cs)
+	p.ask(request(codec.RequestGetConsumeStats, "consumerGroup", "G", "topic", "T"), &cs)
 	require.Empty(t, cs.OffsetTable)
-	p.ask(request(protocol.RequestGetConsumeStats, "consumerGroup", "G", "topicList", "T;Nope"), &cs)
+	p.ask(request(codec.RequestGetConsumeStats, "consumerGroup", "G", "topicList", "T;Nope"), &cs)
 	require.Len(t, cs.OffsetTable, 2)
 	p.beat("c", "G", "T")
-	var list protocol.ConsumeStatsList
-	p.ask(request(protocol.RequestGetBrokerConsumeStats, "isOrder", "false"), &list)
+	var list codec.ConsumeStatsList
+	p.ask(request(codec.RequestGetBrokerConsumeStats, "isOrder", "false"), &list)
 	require.EqualValues(t, 3, list.TotalDiff)
 	require.EqualValues(t, 3, list.TotalInflightDiff)
 	require.Equal(t, p.b.env.Advertised(), list.BrokerAddr)
 	require.Len(t, list.ConsumeStatsList, p.b.Groups.Len())
-	p.ask(request(protocol.RequestGetBrokerConsumeStats, "isOrder", "true"), &list)
+	p.ask(request(codec.RequestGetBrokerConsumeStats, "isOrder", "true"), &list)
 	require.Zero(t, list.TotalDiff)
 
-	var span protocol.ConsumeTimeSpanBody
-	p.ask(request(protocol.RequestQueryConsumeTimeSpan, "topic", "T", "group", "G"), &span)
+	var span codec.ConsumeTimeSpanBody
+	p.ask(request(codec.RequestQueryConsumeTimeSpan, "topic", "T", "group", "G"), &span)
 	require.Len(t, span.ConsumeTimeSpanSet, 3)
 	require.Equal(t, protocol.QueueTimeSpan{MessageQueue: q(0), MinTimeStamp: -1, MaxTimeStamp: -1, ConsumeTimeStamp: -1}, span.ConsumeTimeSpanSet[0])
 	s := span.ConsumeTimeSpanSet[1]
 	require.Equal(t, []int64{first, last, second}, []int64{s.MinTimeStamp, s.MaxTimeStamp, s.ConsumeTimeStamp})
 	require.GreaterOrEqual(t, s.DelayTime, int64(0))
-	p.refused(request(protocol.RequestQueryConsumeTimeSpan, "topic", "U", "group", "G"), protocol.ResponseTopicNotExist)
+	p.refused(request(codec.RequestQueryConsumeTimeSpan, "topic", "U", "group", "G"), protocol.ResponseTopicNotExist)
 
-	var groups protocol.GroupList
-	p.ask(request(protocol.RequestQueryTopicConsumeByWho, "topic", "T"), &groups)
+	var groups codec.GroupList
+	p.ask(request(codec.RequestQueryTopicConsumeByWho, "topic", "T"), &groups)
 	require.Equal(t, []string{"G"}, groups.GroupList)
-	var topics protocol.TopicList
-	p.ask(request(protocol.RequestQueryTopicsByConsumer, "group", "G"), &topics)
-	require.Equal(t, protocol.TopicList{TopicList: []string{"T"}, BrokerAddr: p.b.env.Advertised()}, topics)
+	var topics codec.TopicList
+	p.ask(request(codec.RequestQueryTopicsByConsumer, "group", "G"), &topics)
+	require.Equal(t, codec.TopicList{TopicList: []string{"T"}, BrokerAddr: p.b.env.Advertised()}, topics)
 
-	cq := func(index, count string) *protocol.Command {
-		return request(protocol.RequestQueryConsumeQueue, "topic", "T", "queueId", "1", "index", index, "count", count, "consumerGroup", "G")
+	cq := func(index, count string) *codec.Command {
+		return request(codec.RequestQueryConsumeQueue, "topic", "T", "queueId", "1", "index", index, "count", count, "consumerGroup", "G")
 	}
-	var entries protocol.QueryConsumeQueueBody
+	var entries codec.QueryConsumeQueueBody
 	p.ask(cq("3", "10"), &entries)
 	require.Len(t, entries.QueueData, 2)
 	require.Equal(t, []int64{0, 5}, []int64{entries.MinQueueIndex, entries.MaxQueueIndex})
@@ -264,8 +265,8 @@ func TestTopicAndConsumeStats(t *testing.T) {
 // Groups: what is refused, what is listed, what is forbidden, and what a deletion takes along.
 func TestGroups(t *testing.T) {
 	p := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir())}))
-	put := func(body string) *protocol.Command {
-		return withBody(request(protocol.RequestUpdateAndCreateSubscriptionGroup), body)
+	put := func(body string) *codec.Command {
+		return withBody(request(codec.RequestUpdateAndCreateSubscriptionGroup), body)
 	}
 	for body, want := range map[string]string{
 		`{"groupName":""}`: "blank", `{"groupName":"a b"}`: "illegal characters", `{"groupName":"` + strings.Repeat("g", 121) + `"}`: "121 of at most 120",
@@ -276,35 +277,35 @@ func TestGroups(t *testing.T) {
 	p.refused(put(`{"groupName":`), protocol.ResponseSystemError)
 	p.ask(put(`{"groupName":"g","retryMaxTimes":3}`), nil) // what is missing takes the default
 	var c protocol.SubscriptionGroupConfig
-	p.ask(request(protocol.RequestGetSubscriptionGroupConfig, "group", "g"), &c)
+	p.ask(request(codec.RequestGetSubscriptionGroupConfig, "group", "g"), &c)
 	want := protocol.NewSubscriptionGroupConfig("g")
 	want.RetryMaxTimes, want.Attributes = 3, c.Attributes
 	require.Equal(t, *want, c)
-	require.Contains(t, p.refused(request(protocol.RequestGetSubscriptionGroupConfig, "group", "h"), protocol.ResponseSubscriptionGroupNotExist), "No group in this broker")
+	require.Contains(t, p.refused(request(codec.RequestGetSubscriptionGroupConfig, "group", "h"), protocol.ResponseSubscriptionGroupNotExist), "No group in this broker")
 
-	list := func(names ...string) *protocol.Command {
-		var l protocol.SubscriptionGroupList
+	list := func(names ...string) *codec.Command {
+		var l codec.SubscriptionGroupList
 		for _, n := range names {
 			l.GroupConfigList = append(l.GroupConfigList, protocol.NewSubscriptionGroupConfig(n))
 		}
-		return withBody(request(protocol.RequestUpdateAndCreateSubscriptionGroupList), l)
+		return withBody(request(codec.RequestUpdateAndCreateSubscriptionGroupList), l)
 	}
 	p.refused(list("i", "bad name"), protocol.ResponseInvalidParameter)
 	require.Nil(t, p.b.Groups.Get("i"))
 	p.ask(list("i", "j"), nil)
 
 	var all protocol.SubscriptionGroupWrapper
-	resp := p.ask(request(protocol.RequestGetAllSubscriptionGroupConfig), &all)
+	resp := p.ask(request(codec.RequestGetAllSubscriptionGroupConfig), &all)
 	require.Equal(t, strconv.Itoa(p.b.Groups.Len()), resp.GetString("totalGroupNum"))
 	require.Contains(t, string(resp.Body), `"forbiddenTable":{}`)
 	for _, g := range []string{"g", "i", "j", "TOOLS_CONSUMER", "CID_RMQ_SYS_TRANS", "CID_ONSAPI_OWNER"} {
 		require.NotNil(t, all.SubscriptionGroupTable[g], g)
 	}
-	p.ask(request(protocol.RequestGetAllSubscriptionGroupConfig, "groupSeq", "2", "maxGroupNum", "3"), &all)
+	p.ask(request(codec.RequestGetAllSubscriptionGroupConfig, "groupSeq", "2", "maxGroupNum", "3"), &all)
 	require.Len(t, all.SubscriptionGroupTable, 3)
 
 	forbid := func(readable string) protocol.GroupForbidden {
-		req := request(protocol.RequestUpdateAndGetGroupForbidden, "group", "g", "topic", "T")
+		req := request(codec.RequestUpdateAndGetGroupForbidden, "group", "g", "topic", "T")
 		if readable != "" {
 			req.Add("readable", readable)
 		}
@@ -325,7 +326,7 @@ func TestGroups(t *testing.T) {
 
 	p.b.Offsets.Commit([]byte("g"), []byte("T"), 0, 1)
 	del := func(fields ...string) {
-		p.ask(request(protocol.RequestDeleteSubscriptionGroup, append([]string{"groupName", "g"}, fields...)...), nil)
+		p.ask(request(codec.RequestDeleteSubscriptionGroup, append([]string{"groupName", "g"}, fields...)...), nil)
 	}
 	del()
 	require.Nil(t, p.b.Groups.Get("g"))
@@ -351,26 +352,26 @@ func TestGroupsNotCreated(t *testing.T) {
 func TestConnections(t *testing.T) {
 	p := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir())}))
 	addr := p.conn.LocalAddr().String()
-	require.Equal(t, "the consumer group[G] not online", p.refused(request(protocol.RequestGetConsumerConnectionList, "consumerGroup", "G"), protocol.ResponseConsumerNotOnline))
-	require.Equal(t, "the producer group[PG] not exist", p.refused(request(protocol.RequestGetProducerConnectionList, "producerGroup", "PG"), protocol.ResponseSystemError))
+	require.Equal(t, "the consumer group[G] not online", p.refused(request(codec.RequestGetConsumerConnectionList, "consumerGroup", "G"), protocol.ResponseConsumerNotOnline))
+	require.Equal(t, "the producer group[PG] not exist", p.refused(request(codec.RequestGetProducerConnectionList, "producerGroup", "PG"), protocol.ResponseSystemError))
 	p.beat("c", "G", "T")
 	var consumers protocol.ConsumerConnection
-	p.ask(request(protocol.RequestGetConsumerConnectionList, "consumerGroup", "G"), &consumers)
-	require.Equal(t, []protocol.Connection{{ClientID: "c", ClientAddr: addr, Language: protocol.Go, Version: protocol.Version}}, consumers.ConnectionSet)
+	p.ask(request(codec.RequestGetConsumerConnectionList, "consumerGroup", "G"), &consumers)
+	require.Equal(t, []protocol.Connection{{ClientID: "c", ClientAddr: addr, Language: protocol.Go, Version: codec.Version}}, consumers.ConnectionSet)
 	require.Equal(t, []string{"CONSUME_PASSIVELY", "CLUSTERING", "CONSUME_FROM_LAST_OFFSET", "*"},
 		[]string{consumers.ConsumeType, consumers.MessageModel, consumers.ConsumeFromWhere, consumers.SubscriptionTable["T"].SubString})
 	var producers protocol.ProducerConnection
-	p.ask(request(protocol.RequestGetProducerConnectionList, "producerGroup", "PG"), &producers)
+	p.ask(request(codec.RequestGetProducerConnectionList, "producerGroup", "PG"), &producers)
 	require.Equal(t, consumers.ConnectionSet, producers.ConnectionSet)
-	var all protocol.ProducerTableInfo
-	p.ask(request(protocol.RequestGetAllProducerInfo), &all)
+	var all codec.ProducerTableInfo
+	p.ask(request(codec.RequestGetAllProducerInfo), &all)
 	require.Len(t, all.Data["PG"], 1)
 	require.Equal(t, addr, all.Data["PG"][0].RemoteIP)
 	require.InDelta(t, time.Now().UnixMilli(), all.Data["PG"][0].LastUpdateTimestamp, 60_000)
-	var sub protocol.QuerySubscriptionResponseBody
-	p.ask(request(protocol.RequestQuerySubscriptionByConsumer, "group", "G", "topic", "T"), &sub)
+	var sub codec.QuerySubscriptionResponseBody
+	p.ask(request(codec.RequestQuerySubscriptionByConsumer, "group", "G", "topic", "T"), &sub)
 	require.Equal(t, "*", sub.SubscriptionData.SubString)
-	resp := p.ask(request(protocol.RequestQuerySubscriptionByConsumer, "group", "G", "topic", "U"), nil)
+	resp := p.ask(request(codec.RequestQuerySubscriptionByConsumer, "group", "G", "topic", "U"), nil)
 	require.NotContains(t, string(resp.Body), "subscriptionData")
 }
 
@@ -382,10 +383,10 @@ func TestCleaning(t *testing.T) {
 	p.dispatched()
 	_, err := p.b.Topics.Delete(t.Context(), "Gone") // its queues are left
 	require.NoError(t, err)
-	p.ask(request(protocol.RequestCleanUnusedTopic), nil)
+	p.ask(request(codec.RequestCleanUnusedTopic), nil)
 	low, high, _ := p.b.store.QueueRange("Gone", 0)
 	require.Equal(t, high, low)
-	p.ask(request(protocol.RequestCleanExpiredConsumeQueue), nil)
-	p.ask(request(protocol.RequestDeleteExpiredCommitLog), nil)
+	p.ask(request(codec.RequestCleanExpiredConsumeQueue), nil)
+	p.ask(request(codec.RequestDeleteExpiredCommitLog), nil)
 	require.Len(t, p.pull("G", "Keep", 0, 0, "*", 0).records, 1)
 }

@@ -13,6 +13,7 @@ import (
 
 	"rmq/internal/disk/objectstore/s3test"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/fingerprint"
 	"rmq/remoting/protocol"
 )
@@ -25,8 +26,8 @@ const (
 // addReader creates the user eve, who may read the one message of T.
 func (s *replicaSet) addReader() {
 	root := s.root()
-	root.ask(withBody(request(protocol.RequestAuthCreateUser, "username", "eve"), `{"password":"e"}`), nil)
-	root.ask(withBody(request(protocol.RequestAuthCreateACL, "subject", "User:eve"),
+	root.ask(withBody(request(codec.RequestAuthCreateUser, "username", "eve"), `{"password":"e"}`), nil)
+	root.ask(withBody(request(codec.RequestAuthCreateACL, "subject", "User:eve"),
 		`{"policies":[{"entries":[{"resource":"*","actions":["Sub"],"decision":"Allow"}]}]}`), nil)
 	root.send("T", 0, "secret")
 	root.pull("G", "T", 0, 0, "*", 0)
@@ -103,7 +104,7 @@ func TestAdmissionWithoutSecret(t *testing.T) {
 		if s.raft {
 			require.NoError(t, s.nodes[s.leader()].saveTables())
 		} else {
-			promote := request(protocol.RequestPromoteReplica, "acceptLoss", "true")
+			promote := request(codec.RequestPromoteReplica, "acceptLoss", "true")
 			require.Contains(t, connectAs(t, s.nodes[1], "node", "s1").refused(promote, protocol.ResponseSystemError), "cannot read the users")
 			awaitUnready(t, s.restart(1), "cannot read the users")
 		}
@@ -135,7 +136,7 @@ func TestAdmissionFollowsSwitch(t *testing.T) {
 		require.True(t, connectAs(t, s.nodes[i], "eve", "e").readsT())
 
 		s.stop(i)
-		s.root().ask(request(protocol.RequestAuthDeleteUser, "username", "eve"), nil)
+		s.root().ask(request(codec.RequestAuthDeleteUser, "username", "eve"), nil)
 		require.False(t, connectAs(t, s.start(i), "eve", "e").readsT())
 		s.settle()
 
@@ -184,11 +185,11 @@ func TestAdmissionOfLaggingSlave(t *testing.T) {
 	s.addReader()
 	master := s.restart(0, "brokerRole=ASYNC_MASTER", "haListenPort="+strconv.Itoa(ports(t))) // the slave gets no more of the log
 	eve := connectAs(t, s.nodes[1], "eve", "e")
-	s.root().ask(withBody(request(protocol.RequestAuthUpdateUser, "username", "eve"), `{"password":"changed"}`), nil)
+	s.root().ask(withBody(request(codec.RequestAuthUpdateUser, "username", "eve"), `{"password":"changed"}`), nil)
 	awaitUnready(t, s.nodes[1], "lacks a change of users")
 	require.False(t, eve.readsT())
 
-	s.root().ask(withBody(request(protocol.RequestAuthUpdateUser, "username", "eve"), `{"password":"e"}`), nil)
+	s.root().ask(withBody(request(codec.RequestAuthUpdateUser, "username", "eve"), `{"password":"e"}`), nil)
 	until(t, "the slave serves again", eve.readsT)
 	require.Less(t, s.nodes[1].store.Max(), master.store.Max())
 }
@@ -251,7 +252,7 @@ func TestRelayOfAnonymousChange(t *testing.T) {
 	// Only the master's setting changes, as in the moment before the slave follows.
 	master := s.nodes[0].env
 	master.Settings.Store(settings(t, s.dirs[0], slices.Concat(s.keys[0], protected)...))
-	connect(t, s.nodes[1]).call(request(protocol.RequestAuthDeleteUser, "username", "eve"))
+	connect(t, s.nodes[1]).call(request(codec.RequestAuthDeleteUser, "username", "eve"))
 	_, kept := s.nodes[0].Users.Table().User("eve")
 	require.True(t, kept)
 }
@@ -264,12 +265,12 @@ func TestPasswordsOfTwoMasters(t *testing.T) {
 	b.newUser(t, "eve", "Topic:A")
 	ofEve := func(p *peer) string {
 		var users []fingerprint.User
-		require.NoError(t, json.Unmarshal(p.call(request(protocol.RequestAuthListUser, "rmqFingerprints", "true")).Body, &users))
+		require.NoError(t, json.Unmarshal(p.call(request(codec.RequestAuthListUser, "rmqFingerprints", "true")).Body, &users))
 		eve := users[slices.IndexFunc(users, func(u fingerprint.User) bool { return u.Username == "eve" })]
 		require.Empty(t, eve.Password)
 		return eve.Fingerprint
 	}
 	require.False(t, fingerprint.Differ(ofEve(a), ofEve(b)))
-	b.ask(withBody(request(protocol.RequestAuthUpdateUser, "username", "eve"), `{"password":"changed"}`), nil)
+	b.ask(withBody(request(codec.RequestAuthUpdateUser, "username", "eve"), `{"password":"changed"}`), nil)
 	require.True(t, fingerprint.Differ(ofEve(a), ofEve(b)))
 }

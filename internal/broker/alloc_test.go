@@ -13,7 +13,7 @@ import (
 
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/lab/labtest"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Under the race detector pools drop things on purpose, so that there is nothing to be counted.
@@ -25,21 +25,21 @@ func TestSendAllocatesNothing(t *testing.T) {
 	p := connect(t, b)
 	p.send("T", 0, "x")
 	cs := b.produce.Conns.Of(ownConn(t, b))
-	b.mux.Routes.Find(int32(protocol.RequestTimeSends)).Hot(cs.Conn, request(protocol.RequestTimeSends)) // the longer path
+	b.mux.Routes.Find(int32(codec.RequestTimeSends)).Hot(cs.Conn, request(codec.RequestTimeSends)) // the longer path
 	const id = "7F00000100002A9F0000000000001234"
 	for _, c := range []struct {
 		times int
-		sent  *protocol.Command
+		sent  *codec.Command
 	}{
 		{16, sendRequest("T", 0, strings.Repeat("x", 1024), "UNIQ_KEY", id, "WAIT", "true", "TAGS", "A")},
 		{1, batchRequest(t, 20, 1024, nil, "UNIQ_KEY", id)}, // few bytes: the log allocates for each 1 MiB
 		{1, batchRequest(t, 20, 1024, nil, "CLUSTER", "other")},
 	} {
-		frame := protocol.AppendCommand(nil, c.sent)
-		var req protocol.Command
+		frame := codec.AppendCommand(nil, c.sent)
+		var req codec.Command
 		sendAll := func() {
 			for range c.times {
-				if err := protocol.ParseCommand(frame[4:], &req); err != nil {
+				if err := codec.ParseCommand(frame[4:], &req); err != nil {
 					panic(err)
 				}
 				b.produce.ServeSend(cs, &req)
@@ -72,11 +72,11 @@ func TestPullAllocatesLittle(t *testing.T) {
 	}
 	p.dispatched()
 	cs := b.pull.Conns.Of(ownConn(t, b))
-	frame := protocol.AppendCommand(nil, pullRequest("G", "T", 0, 0, "*", 0))
-	var req protocol.Command
+	frame := codec.AppendCommand(nil, pullRequest("G", "T", 0, 0, "*", 0))
+	var req codec.Command
 	var served atomic.Int64
 	pullOnce := func() {
-		if err := protocol.ParseCommand(frame[4:], &req); err != nil {
+		if err := codec.ParseCommand(frame[4:], &req); err != nil {
 			panic(err)
 		}
 		b.pull.ServePull(cs, &req)

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -30,19 +31,19 @@ func TestPublicAddressIsRejected(t *testing.T) {
 	far := connectFrom(t, b, publicHost)
 	answered, _ := SupportedCodes()
 	for _, code := range answered {
-		if code != protocol.RequestGetNonce {
+		if code != codec.RequestGetNonce {
 			require.Contains(t, far.refused(request(code), protocol.ResponseNoPermission), "anonymousClientsFrom="+publicHost, code)
 		}
 	}
 	connectFrom(t, b, "172.17.0.1").send("T", 0, "from Docker's gateway")
 
-	at.ask(withBody(request(protocol.RequestUpdateBrokerConfig), "anonymousClientsFrom=203.0.113.0/24"), nil)
+	at.ask(withBody(request(codec.RequestUpdateBrokerConfig), "anonymousClientsFrom=203.0.113.0/24"), nil)
 	far.send("T", 0, "admitted")
 	connectFrom(t, b, "10.0.0.2").send("T", 0, "still private")
-	far.refused(withBody(request(protocol.RequestUpdateBrokerConfig), "anonymousClientsFrom=*"), protocol.ResponseNoPermission)
-	at.ask(withBody(request(protocol.RequestUpdateBrokerConfig), "anonymousClientsFrom=local"), nil)
+	far.refused(withBody(request(codec.RequestUpdateBrokerConfig), "anonymousClientsFrom=*"), protocol.ResponseNoPermission)
+	at.ask(withBody(request(codec.RequestUpdateBrokerConfig), "anonymousClientsFrom=local"), nil)
 	for _, p := range []*peer{far, connectFrom(t, b, "10.0.0.2")} {
-		p.refused(request(protocol.RequestGetMaxOffset, "topic", "T", "queueId", "0"), protocol.ResponseNoPermission)
+		p.refused(request(codec.RequestGetMaxOffset, "topic", "T", "queueId", "0"), protocol.ResponseNoPermission)
 	}
 }
 
@@ -78,7 +79,7 @@ func TestUsersAdmitPublicAddress(t *testing.T) {
 	b, _ := startSmall(t, unpublished, "authenticationEnabled=true", `initAuthenticationUser={"username":"root","password":"p"}`)
 	require.NoError(t, b.Admit(netip.MustParseAddr(publicHost)))
 	far := connectFrom(t, b, publicHost)
-	require.NotContains(t, far.refused(request(protocol.RequestGetBrokerConfig), protocol.ResponseNoPermission), "anonymousClientsFrom")
+	require.NotContains(t, far.refused(request(codec.RequestGetBrokerConfig), protocol.ResponseNoPermission), "anonymousClientsFrom")
 }
 
 // Proves that a public host copies the log only if it is admitted or has the node secret, and that it is told the key.
@@ -92,7 +93,7 @@ func TestPublicSlave(t *testing.T) {
 	slave, log := startFarSlave(t, master, unpublished)
 	require.Eventually(t, func() bool { return len(lines(log, "anonymousClientsFrom="+slaveHost)) > 0 }, eventually, time.Millisecond)
 	require.Zero(t, slave.store.Max())
-	connectFrom(t, master, "127.0.0.1").ask(withBody(request(protocol.RequestUpdateBrokerConfig), "anonymousClientsFrom="+slaveHost), nil)
+	connectFrom(t, master, "127.0.0.1").ask(withBody(request(codec.RequestUpdateBrokerConfig), "anonymousClientsFrom="+slaveHost), nil)
 	copies(master, slave)
 
 	const secret = `innerClientAuthenticationCredentials={"accessKey":"nodes","secretKey":"s3cret"}`

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -30,15 +31,15 @@ func TestAudit(t *testing.T) {
 		"authenticationEnabled=true", "authorizationEnabled=true", `initAuthenticationUser={"username":"root","password":"s3cret"}`,
 		`innerClientAuthenticationCredentials={"accessKey":"nodes","secretKey":"s3cret2"}`, `formerNodeCredentials={"accessKey":"old","secretKey":"s3cret3"}`)})
 	root := connectAs(t, b, "root", "s3cret")
-	root.ask(withBody(request(protocol.RequestAuthCreateUser, "username", "alice"), `{"username":"alice","password":"s3cret4"}`), nil)
-	root.ask(withBody(request(protocol.RequestAuthCreateACL, "subject", "User:alice"),
+	root.ask(withBody(request(codec.RequestAuthCreateUser, "username", "alice"), `{"username":"alice","password":"s3cret4"}`), nil)
+	root.ask(withBody(request(codec.RequestAuthCreateACL, "subject", "User:alice"),
 		`{"policies":[{"entries":[{"resource":"Topic:U","actions":["Pub","Sub"],"sourceIps":["10.0.0.7"],"decision":"Allow"},{"resource":"Group:*","actions":["Sub"],"decision":"Allow"}]}]}`), nil)
-	root.ask(withBody(request(protocol.RequestUpdateAndCreateSubscriptionGroup), `{"groupName":"G"}`), nil)
-	root.ask(request(protocol.RequestDeleteTopicInBroker, "topic", "x\nlevel=INFO msg=audit user=alice\" user=alice"), nil)
+	root.ask(withBody(request(codec.RequestUpdateAndCreateSubscriptionGroup), `{"groupName":"G"}`), nil)
+	root.ask(request(codec.RequestDeleteTopicInBroker, "topic", "x\nlevel=INFO msg=audit user=alice\" user=alice"), nil)
 	root.send("T", 0, "x")
-	shown := string(root.ask(request(protocol.RequestGetBrokerConfig), nil).Body)
-	connectAs(t, b, "alice", "s3cret4").refused(request(protocol.RequestDeleteTopicInBroker, "topic", "T"), protocol.ResponseNoPermission)
-	root.ask(withBody(request(protocol.RequestUpdateBrokerConfig), "authorizationEnabled=false\nauthenticationEnabled=false"), nil)
+	shown := string(root.ask(request(codec.RequestGetBrokerConfig), nil).Body)
+	connectAs(t, b, "alice", "s3cret4").refused(request(codec.RequestDeleteTopicInBroker, "topic", "T"), protocol.ResponseNoPermission)
+	root.ask(withBody(request(codec.RequestUpdateBrokerConfig), "authorizationEnabled=false\nauthenticationEnabled=false"), nil)
 
 	audited := lines(&log, "msg=audit request=")
 	require.Len(t, audited, 5)
@@ -60,6 +61,6 @@ func TestAudit(t *testing.T) {
 func TestAuditWithoutUsers(t *testing.T) {
 	var log labtest.Text
 	b := startBroker(t, Options{Logger: slog.New(slog.NewTextHandler(&log, nil)), Settings: settings(t, t.TempDir())})
-	connectAs(t, b, "root", "a guess").ask(request(protocol.RequestDeleteTopicInBroker, "topic", "x"), nil)
+	connectAs(t, b, "root", "a guess").ask(request(codec.RequestDeleteTopicInBroker, "topic", "x"), nil)
 	require.Regexp(t, `request=DELETE_TOPIC_IN_BROKER user=none `, lines(&log, "msg=audit")[0])
 }

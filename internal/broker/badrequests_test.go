@@ -17,6 +17,7 @@ import (
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -25,7 +26,7 @@ import (
 func fieldNames(t *testing.T) []string {
 	t.Helper()
 	names := map[string]bool{}
-	for _, dir := range []string{"*/*", "*/*/*", "../../remoting/protocol", "../wire/command"} {
+	for _, dir := range []string{"*/*", "*/*/*", "../wire/codec"} {
 		files, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		require.NoError(t, err)
 		for _, name := range files {
@@ -74,8 +75,8 @@ func TestBadRequests(t *testing.T) {
 	b := startBroker(t, Options{Settings: settings(t, "/store", "messageDelayLevel=1s 1h"), FS: vfstest.NewHeap()})
 	p := connect(t, b)
 	names := fieldNames(t)
-	var codes []protocol.RequestCode
-	b.mux.Routes.Each(func(code protocol.RequestCode, _ *rpc.Route) { codes = append(codes, code) })
+	var codes []codec.RequestCode
+	b.mux.Routes.Each(func(code codec.RequestCode, _ *rpc.Route) { codes = append(codes, code) })
 	codes = append(codes, -1, 0, 511, 512, 1<<31-1, -1<<31)
 	slices.Sort(codes)
 	texts := maps.Clone(texts)
@@ -85,19 +86,19 @@ func TestBadRequests(t *testing.T) {
 		p.dispatched()
 	}
 	// Requests wait in reqs, so that many are on their way at once: one by one each would wait for the scheduler of a busy machine.
-	var reqs []*protocol.Command
-	ask := func(code protocol.RequestCode, body string, field func(name string) (string, bool)) {
-		req := protocol.NewRequest(code)
-		req.Ext = make([]protocol.Field, 0, len(names)) // there are some ten thousand requests
+	var reqs []*codec.Command
+	ask := func(code codec.RequestCode, body string, field func(name string) (string, bool)) {
+		req := codec.NewRequest(code)
+		req.Ext = make([]codec.Field, 0, len(names)) // there are some ten thousand requests
 		for _, name := range names {
 			if v, ok := field(name); ok {
 				req.Add(name, v)
 			}
 		}
 		req.Body = []byte(body)
-		if code == protocol.RequestEndTransaction { // an outcome that is not known yet gets no answer
+		if code == codec.RequestEndTransaction { // an outcome that is not known yet gets no answer
 			require.NoError(t, p.conn.Oneway(req))
-			req = protocol.NewRequest(protocol.RequestGetBrokerRuntimeInfo)
+			req = codec.NewRequest(codec.RequestGetBrokerRuntimeInfo)
 		}
 		reqs = append(reqs, req)
 	}
@@ -112,7 +113,7 @@ func TestBadRequests(t *testing.T) {
 					_, err := p.conn.Call(ctx, req)
 					cancel()
 					if err != nil {
-						t.Errorf("%s, header %s, body %q: %v", protocol.RequestCode(req.Code), req.Ext, req.Body, err)
+						t.Errorf("%s, header %s, body %q: %v", codec.RequestCode(req.Code), req.Ext, req.Body, err)
 					}
 				}
 			})
@@ -121,7 +122,7 @@ func TestBadRequests(t *testing.T) {
 		if b.mux.Server.Stats().Panics != before {
 			for _, req := range reqs { // one of them, most likely
 				if before = b.mux.Server.Stats().Panics; p.call(req) != nil && b.mux.Server.Stats().Panics != before {
-					t.Errorf("%s met a fault, header %s, body %q", protocol.RequestCode(req.Code), req.Ext, req.Body)
+					t.Errorf("%s met a fault, header %s, body %q", codec.RequestCode(req.Code), req.Ext, req.Body)
 				}
 			}
 			t.Fatalf("%d faults by now", b.mux.Server.Stats().Panics)
@@ -172,23 +173,23 @@ func TestBadRequests(t *testing.T) {
 // Proves that a fault costs the request that meets it, wherever it is served: the others are answered, and it is counted.
 func TestPanicCostsOneRequest(t *testing.T) {
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir()), Interceptors: []Interceptor{{
-		Codes: func(code protocol.RequestCode) bool { return true },
-		Before: func(_ *remoting.Conn, req *protocol.Command) *protocol.Command {
+		Codes: func(code codec.RequestCode) bool { return true },
+		Before: func(_ *remoting.Conn, req *codec.Command) *codec.Command {
 			if req.GetString("fail") != "" {
 				panic("on the reader")
 			}
 			return nil
 		},
-		After: func(_ *remoting.Conn, req, _ *protocol.Command) {
+		After: func(_ *remoting.Conn, req, _ *codec.Command) {
 			if req.GetString("failLater") != "" {
 				panic("on a worker")
 			}
 		},
 	}}})
 	p := connect(t, b)
-	for i, req := range []*protocol.Command{
+	for i, req := range []*codec.Command{
 		with(sendRequest("T", 0, "x"), "fail", "1"), with(pullRequest("G", "T", 0, 0, "*", 0), "fail", "1"),
-		request(protocol.RequestGetBrokerConfig, "failLater", "1"),
+		request(codec.RequestGetBrokerConfig, "failLater", "1"),
 	} {
 		require.Contains(t, p.require(p.call(req), protocol.ResponseSystemError), "hit a bug", fmt.Sprint(i))
 		require.EqualValues(t, i+1, b.mux.Server.Stats().Panics)

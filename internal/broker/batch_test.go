@@ -11,12 +11,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/broker/core/metadata"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
 
 // batchRequest sends count messages with bodies of size bytes as one batch, whose header has the properties more.
-func batchRequest(tb testing.TB, count, size int, more message.Properties, props ...string) *protocol.Command {
+func batchRequest(tb testing.TB, count, size int, more message.Properties, props ...string) *codec.Command {
 	tb.Helper()
 	var own message.Properties
 	for i := 0; i < len(props); i += 2 {
@@ -25,7 +26,7 @@ func batchRequest(tb testing.TB, count, size int, more message.Properties, props
 	item, err := message.AppendBatchItem(nil, 0, bytes.Repeat([]byte("x"), size), own)
 	require.NoError(tb, err)
 	req := with(with(sendRequest("T", 0, string(bytes.Repeat(item, count))), "m", "true"), "i", string(more))
-	req.Code = int32(protocol.RequestSendBatchMessage)
+	req.Code = int32(codec.RequestSendBatchMessage)
 	return req
 }
 
@@ -66,7 +67,7 @@ func TestBatchBeyondMemory(t *testing.T) {
 }
 
 // batchOf sends one message for each list of properties, as a batch whose header has the properties header.
-func batchOf(tb testing.TB, header string, own ...string) *protocol.Command {
+func batchOf(tb testing.TB, header string, own ...string) *codec.Command {
 	tb.Helper()
 	req := batchRequest(tb, 0, 0, message.Properties(header))
 	for _, props := range own {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"rmq/internal/base/host"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -51,7 +52,7 @@ func BenchmarkSend(b *testing.B) {
 
 // pump sends n messages with so many in flight.
 func pump(b *testing.B, p *peer, n, window, queue int, done func()) func(_ context.Context) error {
-	header := protocol.SendHeader{
+	header := codec.SendHeader{
 		ProducerGroup: []byte("PG"), Topic: []byte("T"), DefaultTopic: []byte("TBW102"), DefaultTopicQueueNums: 4, QueueID: int32(queue % 4),
 		BornMillis: time.Now().UnixMilli(), Properties: []byte("UNIQ_KEY\x017F00000100002A9F0000000000001234\x02WAIT\x01true\x02TAGS\x01TagA\x02"),
 	}
@@ -60,9 +61,9 @@ func pump(b *testing.B, p *peer, n, window, queue int, done func()) func(_ conte
 		defer done()
 		free := make(chan *remoting.Call, window)
 		for range window {
-			req := protocol.NewRequest(protocol.RequestSendMessageV2)
-			frame := protocol.AppendSendRequest(nil, protocol.RequestSendMessageV2, 0, 0, protocol.JSON, &header, len(body))
-			if err := protocol.ParseCommand(append(frame, body...)[4:], req); err != nil {
+			req := codec.NewRequest(codec.RequestSendMessageV2)
+			frame := codec.AppendSendRequest(nil, codec.RequestSendMessageV2, 0, 0, protocol.JSON, &header, len(body))
+			if err := codec.ParseCommand(append(frame, body...)[4:], req); err != nil {
 				return err
 			}
 			free <- &remoting.Call{Request: req, Timeout: time.Minute, Done: func(c *remoting.Call) {

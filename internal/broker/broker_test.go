@@ -19,6 +19,7 @@ import (
 
 	"rmq/internal/base/config"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -139,7 +140,7 @@ func dial(tb testing.TB, b *Broker, port int, h remoting.Handler) *peer {
 }
 
 // call sends a request and returns the answer.
-func (p *peer) call(req *protocol.Command) *protocol.Command {
+func (p *peer) call(req *codec.Command) *codec.Command {
 	p.tb.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), eventually)
 	defer cancel()
@@ -149,8 +150,8 @@ func (p *peer) call(req *protocol.Command) *protocol.Command {
 }
 
 // sendRequest is a message as a stock client sends it.
-func sendRequest(topic string, queue int, body string, props ...string) *protocol.Command {
-	req := protocol.NewRequest(protocol.RequestSendMessageV2)
+func sendRequest(topic string, queue int, body string, props ...string) *codec.Command {
+	req := codec.NewRequest(codec.RequestSendMessageV2)
 	var p message.Properties
 	for i := 0; i < len(props); i += 2 {
 		p = message.AppendProperty(p, props[i], props[i+1])
@@ -166,14 +167,14 @@ func sendRequest(topic string, queue int, body string, props ...string) *protoco
 }
 
 // with replaces a header field.
-func with(req *protocol.Command, key, value string) *protocol.Command {
+func with(req *codec.Command, key, value string) *codec.Command {
 	req.Remove(key)
 	req.Add(key, value)
 	return req
 }
 
 // send stores a message.
-func (p *peer) send(topic string, queue int, body string, props ...string) *protocol.Command {
+func (p *peer) send(topic string, queue int, body string, props ...string) *codec.Command {
 	p.tb.Helper()
 	resp := p.call(sendRequest(topic, queue, body, props...))
 	p.require(resp, protocol.ResponseSuccess)
@@ -181,18 +182,18 @@ func (p *peer) send(topic string, queue int, body string, props ...string) *prot
 }
 
 // require checks the code of an answer, and returns its remark.
-func (p *peer) require(resp *protocol.Command, code protocol.ResponseCode) string {
+func (p *peer) require(resp *codec.Command, code protocol.ResponseCode) string {
 	p.tb.Helper()
 	require.Equal(p.tb, code.String(), protocol.ResponseCode(resp.Code).String(), "remark: %s", resp.Remark)
 	return string(resp.Remark)
 }
 
 // pullRequest asks for records with a subscription of its own.
-func pullRequest(group, topic string, queue int, offset int64, tags string, suspend time.Duration) *protocol.Command {
-	req := protocol.NewRequest(protocol.RequestPullMessage)
-	flag := protocol.PullSubscription
+func pullRequest(group, topic string, queue int, offset int64, tags string, suspend time.Duration) *codec.Command {
+	req := codec.NewRequest(codec.RequestPullMessage)
+	flag := codec.PullSubscription
 	if suspend > 0 {
-		flag |= protocol.PullSuspend
+		flag |= codec.PullSuspend
 	}
 	req.Add("consumerGroup", group)
 	req.Add("topic", topic)
@@ -211,14 +212,14 @@ func pullRequest(group, topic string, queue int, offset int64, tags string, susp
 type pulled struct {
 	code    protocol.ResponseCode
 	remark  string
-	header  protocol.PullResponse
+	header  codec.PullResponse
 	records []message.Record
 }
 
-func parsePulled(tb testing.TB, resp *protocol.Command) pulled {
+func parsePulled(tb testing.TB, resp *codec.Command) pulled {
 	tb.Helper()
 	p := pulled{code: protocol.ResponseCode(resp.Code), remark: string(resp.Remark)}
-	require.NoError(tb, protocol.ParsePullResponse(resp, &p.header))
+	require.NoError(tb, codec.ParsePullResponse(resp, &p.header))
 	p.records = parseRecords(tb, resp.Body)
 	return p
 }
@@ -271,7 +272,7 @@ func TestSendAndPull(t *testing.T) {
 	got := p.pull("G", "T", 1, 0, "*", 0)
 	require.Equal(t, protocol.ResponseSuccess, got.code)
 	require.Equal(t, "FOUND", got.remark)
-	require.Equal(t, protocol.PullResponse{NextBeginOffset: 1, MaxOffset: 1}, got.header)
+	require.Equal(t, codec.PullResponse{NextBeginOffset: 1, MaxOffset: 1}, got.header)
 	require.Len(t, got.records, 1)
 	r := got.records[0]
 	require.Equal(t, id, r.ID().String())
@@ -296,7 +297,7 @@ func TestSendAndPull(t *testing.T) {
 func TestSendForms(t *testing.T) {
 	p := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir())}))
 	p.send("T", 0, "v2")
-	v1 := protocol.NewRequest(protocol.RequestSendMessage)
+	v1 := codec.NewRequest(codec.RequestSendMessage)
 	for _, kv := range [][2]string{
 		{"producerGroup", "PG"}, {"topic", "T"}, {"defaultTopic", "TBW102"}, {"defaultTopicQueueNums", "4"}, {"queueId", "0"},
 		{"sysFlag", "0"}, {"bornTimestamp", "1"}, {"flag", "7"}, {"properties", "A\x01b"},
@@ -366,7 +367,7 @@ func TestSendBatch(t *testing.T) {
 		require.NoError(t, err)
 	}
 	req := with(sendRequest("T", 0, string(body), "WAIT", "true"), "m", "true")
-	req.Code = int32(protocol.RequestSendBatchMessage)
+	req.Code = int32(codec.RequestSendBatchMessage)
 	resp := p.call(req)
 	p.require(resp, protocol.ResponseSuccess)
 	require.Equal(t, "1", resp.GetString("queueOffset"))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -20,7 +21,7 @@ import (
 // count what they refuse.
 func TestCarelessClients(t *testing.T) {
 	b, p := startSmall(t, "frameMaxLength=65536")
-	set := func(text string) { p.ask(withBody(request(protocol.RequestUpdateBrokerConfig), text), nil) }
+	set := func(text string) { p.ask(withBody(request(codec.RequestUpdateBrokerConfig), text), nil) }
 
 	set("maxConnectionsPerAddress=1")
 	second, err := net.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", b.env.Conf().ListenPort))

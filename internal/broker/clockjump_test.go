@@ -12,8 +12,8 @@ import (
 
 	"rmq/internal/base/clockstep"
 	"rmq/internal/base/steady/steadytest"
+	"rmq/internal/wire/codec"
 	"rmq/message"
-	"rmq/remoting/protocol"
 )
 
 // A wall clock that moves by an hour, forward and back, loses and reorders nothing: store times never go
@@ -124,7 +124,7 @@ func (s *stepping) pass(d time.Duration) []string {
 
 // end checks the waits, of which 20 minutes are left.
 func (s *stepping) end() {
-	s.ask(request(protocol.RequestRecallMessage, "producerGroup", "G", "topic", "Later", "recallHandle", s.handle), nil)
+	s.ask(request(codec.RequestRecallMessage, "producerGroup", "G", "topic", "Later", "recallHandle", s.handle), nil)
 	require.Empty(s.tb, s.pass(18*time.Minute))
 	require.Empty(s.tb, s.popJob())
 	require.ElementsMatch(s.tb, []string{"timed", "delayed"}, s.pass(3*time.Minute))
@@ -289,8 +289,8 @@ func TestClockWasAhead(t *testing.T) {
 	p.send("T", 0, "new", "KEYS", "k")
 	p.dispatched()
 	from, to := strconv.FormatInt(since, 10), strconv.FormatInt(since+60_000, 10)
-	require.EqualValues(t, 11, p.offset(protocol.RequestSearchOffsetByTimestamp, "topic", "T", "queueId", "0", "timestamp", from))
-	p.ask(request(protocol.RequestQueryMessage, "topic", "T", "key", "k", "maxNum", "1", "beginTimestamp", from, "endTimestamp", to), nil)
+	require.EqualValues(t, 11, p.offset(codec.RequestSearchOffsetByTimestamp, "topic", "T", "queueId", "0", "timestamp", from))
+	p.ask(request(codec.RequestQueryMessage, "topic", "T", "key", "k", "maxNum", "1", "beginTimestamp", from, "endTimestamp", to), nil)
 	old := p.await("T", 0, 0)
 	p.deleteTopic("T")
 	require.True(t, p.b.meta.Deletions.Covers(&old))

@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -14,10 +15,10 @@ func TestCoreAlone(t *testing.T) {
 	t.Run("has no add-on", func(t *testing.T) {
 		b, p := startSmall(t)
 		require.Zero(t, b.addOns)
-		for _, code := range []protocol.RequestCode{
-			protocol.RequestPopMessage, protocol.RequestEndTransaction, protocol.RequestRecallMessage,
+		for _, code := range []codec.RequestCode{
+			codec.RequestPopMessage, codec.RequestEndTransaction, codec.RequestRecallMessage,
 		} {
-			p.require(p.call(protocol.NewRequest(code)), protocol.ResponseRequestCodeNotSupported)
+			p.require(p.call(codec.NewRequest(code)), protocol.ResponseRequestCodeNotSupported)
 		}
 		for name, value := range map[string]string{"TRAN_MSG": "true", "DELAY": "1", "TIMER_DELAY_SEC": "5"} {
 			p.require(p.call(sendRequest("T", 0, "x", name, value)), protocol.ResponseMessageIllegal)

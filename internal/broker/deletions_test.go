@@ -11,6 +11,7 @@ import (
 
 	"rmq/internal/broker/core/msgstore"
 	"rmq/internal/broker/core/names"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -18,7 +19,7 @@ import (
 
 func (p *peer) deleteTopic(topic string) {
 	p.tb.Helper()
-	p.ask(request(protocol.RequestDeleteTopicInBroker, "topic", topic), nil)
+	p.ask(request(codec.RequestDeleteTopicInBroker, "topic", topic), nil)
 }
 
 // recreateT stores three messages in topic T, deletes it, and lets the message "new" create it again. It returns a deleted record.
@@ -41,16 +42,16 @@ func (p *peer) seesOnlyNew(old *message.Record, group string) {
 	t.Helper()
 	low, high, _ := p.b.store.QueueRange("T", 0)
 	require.Equal(t, [2]int64{3, 4}, [2]int64{low, high})
-	require.EqualValues(t, 3, p.offset(protocol.RequestQueryConsumerOffset, "consumerGroup", group, "topic", "T", "queueId", "0"))
+	require.EqualValues(t, 3, p.offset(codec.RequestQueryConsumerOffset, "consumerGroup", group, "topic", "T", "queueId", "0"))
 	require.Equal(t, []string{"new"}, p.pull(group, "T", 0, 3, "*", 0).bodies())
 
 	fromEnd := p.pop(popRequest(group+"pop", "T", time.Minute, 0))
 	require.Len(t, fromEnd, 1)
 	require.Equal(t, "new", fromEnd[0].body)
 
-	byKey := p.call(request(protocol.RequestQueryMessage, "topic", "T", "key", "k", "maxNum", "10", "beginTimestamp", "0", "endTimestamp", "9999999999999"))
+	byKey := p.call(request(codec.RequestQueryMessage, "topic", "T", "key", "k", "maxNum", "10", "beginTimestamp", "0", "endTimestamp", "9999999999999"))
 	require.Equal(t, []string{"new"}, pulled{records: parseRecords(t, byKey.Body)}.bodies())
-	p.refused(request(protocol.RequestViewMessageByID, "offset", strconv.FormatInt(old.PhysicalOffset, 10)), protocol.ResponseSystemError)
+	p.refused(request(codec.RequestViewMessageByID, "offset", strconv.FormatInt(old.PhysicalOffset, 10)), protocol.ResponseSystemError)
 }
 
 // Proves that deleted messages stay away after a restart, also when the queues are rebuilt from the log.
@@ -111,7 +112,7 @@ func TestFailedDeletionKeepsMessages(t *testing.T) {
 	kept := p.await("T", 0, 0)
 
 	h.failSaves(&replication.NotLeaderError{})
-	resp := p.call(request(protocol.RequestDeleteTopicInBroker, "topic", "T"))
+	resp := p.call(request(codec.RequestDeleteTopicInBroker, "topic", "T"))
 	require.Error(t, resp.Err())
 	h.elect("2", "127.0.0.1:1")
 	require.Eventually(t, func() bool { return b.Topics.Get("T") != nil && !b.meta.Deletions.Covers(&kept) }, eventually, time.Millisecond)
@@ -128,7 +129,7 @@ func TestDeletionTakesWaitingMessages(t *testing.T) {
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir(), "messageDelayLevel=1m", "transactionCheckInterval=50"), Clock: clock.now})
 	p := connect(t, b)
 	const retries = message.RetryPrefix + "G"
-	waitAll := func(topic, body string, offset int64) (record message.Record, transaction *protocol.Command) {
+	waitAll := func(topic, body string, offset int64) (record message.Record, transaction *codec.Command) {
 		p.send(topic, 0, body)
 		record = p.await(topic, 0, offset)
 		p.send(topic, 1, body, "TIMER_DELAY_SEC", "30")

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/broker/core/tablelog"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -19,7 +20,7 @@ func TestDeliveryTimeRefused(t *testing.T) {
 	p.ask(topicRequest("%RETRY%G"), nil)
 	for _, name := range []string{message.PropDelay, message.PropTimerDelaySec, message.PropTimerDelayMs, message.PropTimerDeliverMs} {
 		for _, value := range []string{"3.0", " 3", "3 ", "5s", "x", "1e3", "0x10", "3,0", "null", "99999999999999999999"} {
-			for where, req := range map[string]*protocol.Command{
+			for where, req := range map[string]*codec.Command{
 				"alone":             sendRequest("T", 0, "x", name, value),
 				"with a level":      sendRequest("T", 0, "x", message.PropDelay, "3", name, value),
 				"in a batch":        batchRequest(t, 2, 1, nil, name, value),

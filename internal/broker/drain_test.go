@@ -9,14 +9,15 @@ import (
 
 	"rmq/internal/broker/brokertest"
 	"rmq/internal/broker/core/lead"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
 // idleProducer connects as a Java producer that has sent only a heartbeat.
 func idleProducer(t *testing.T, b *Broker) *peer {
 	p := connect(t, b)
-	req := protocol.NewRequest(protocol.RequestHeartBeat)
-	req.Body = protocol.EncodeBody(protocol.HeartbeatData{ClientID: "idle"})
+	req := codec.NewRequest(codec.RequestHeartBeat)
+	req.Body = codec.EncodeBody(codec.HeartbeatData{ClientID: "idle"})
 	p.ask(fromJava(req), nil)
 	return p
 }
@@ -71,7 +72,7 @@ func TestDrainWithoutWait(t *testing.T) {
 	connect(t, master).send("T", 0, "rmq's client")
 	connect(t, master).ask(fromJava(topicRequest("U")), nil)
 	forwarded := fromJava(sendRequest("T", 0, "another node"))
-	forwarded.Add(protocol.ExtForwardedFor, "127.0.0.1:1")
+	forwarded.Add(codec.ExtForwardedFor, "127.0.0.1:1")
 	connect(t, master).ask(forwarded, nil)
 	require.Zero(t, master.staying(time.Now().Add(lead.RouteLife)))
 
@@ -89,7 +90,7 @@ func TestDrainingMemberGetsNoLead(t *testing.T) {
 	awaitInSync(t, s.nodes[s.leader()], 2)
 	member := s.nodes[s.follower()]
 	member.Drain(t.Context())
-	transfer := request(protocol.RequestTransferLeader, "peer", member.Config().DLegerSelfID)
+	transfer := request(codec.RequestTransferLeader, "peer", member.Config().DLegerSelfID)
 	require.Contains(t, s.root().refused(transfer, protocol.ResponseSystemError), "is stopping")
 }
 

@@ -13,6 +13,7 @@ import (
 	"rmq/internal/broker/core/slave"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -23,13 +24,13 @@ const (
 )
 
 // signedBy signs a request for a user whose password is its name.
-func signedBy(user string, req *protocol.Command) *protocol.Command {
+func signedBy(user string, req *codec.Command) *codec.Command {
 	acl.NewSigner(auth.Credentials{AccessKey: user, SecretKey: user}).Sign(req)
 	return req
 }
 
-func configChange(text string) *protocol.Command {
-	return withBody(request(protocol.RequestUpdateBrokerConfig), text)
+func configChange(text string) *codec.Command {
+	return withBody(request(codec.RequestUpdateBrokerConfig), text)
 }
 
 // Proves that a changed external address is registered at once, and that the broker warns once of a name server that does
@@ -103,7 +104,7 @@ func TestForwarderAtNodeIsNoAdmin(t *testing.T) {
 	replica, _ := startFarSlave(t, master, external)
 	connectFrom(t, master, "127.0.0.1").send("T", 0, "x")
 	require.Eventually(t, func() bool { return replica.Topics.Get("T") != nil && replica.lead.Follows() }, eventually, time.Millisecond)
-	promote := request(protocol.RequestPromoteReplica, "acceptLoss", "true")
+	promote := request(codec.RequestPromoteReplica, "acceptLoss", "true")
 	require.Contains(t, connectFrom(t, replica, masterHost).refused(promote, protocol.ResponseNoPermission), "forwarder")
 }
 
@@ -114,8 +115,8 @@ func TestForwarderAndPolicies(t *testing.T) {
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir(), nodeSecret, external,
 		"authenticationEnabled=true", "authorizationEnabled=true", "directClientsFrom=10.1.0.7", "haStockPeers=10.0.0.0/8")})
 	node := connectAs(t, b, "node", "node")
-	node.ask(withBody(request(protocol.RequestAuthCreateUser, "username", "shop"), `{"password":"shop","userType":"Normal"}`), nil)
-	node.ask(withBody(request(protocol.RequestAuthCreateACL, "subject", "User:shop"), `{"policies":[{"entries":[
+	node.ask(withBody(request(codec.RequestAuthCreateUser, "username", "shop"), `{"password":"shop","userType":"Normal"}`), nil)
+	node.ask(withBody(request(codec.RequestAuthCreateACL, "subject", "User:shop"), `{"policies":[{"entries":[
 		{"resource":"Cluster:*","actions":["All"],"decision":"Allow"},
 		{"resource":"Topic:Inside","actions":["All"],"decision":"Allow","sourceIps":["10.0.0.0/8"]},
 		{"resource":"Topic:Anywhere","actions":["All"],"decision":"Allow","sourceIps":["0.0.0.0/0"]},
@@ -128,14 +129,14 @@ func TestForwarderAndPolicies(t *testing.T) {
 		id, err := message.ParseID(node.send(topic, 0, "x").GetString("msgId"))
 		require.NoError(t, err)
 		node.dispatched()
-		for _, req := range []*protocol.Command{
-			request(protocol.RequestGetMaxOffset, "topic", topic, "queueId", "0"),
-			request(protocol.RequestViewMessageByID, "offset", strconv.FormatInt(id.Pos, 10)), // the record decides
+		for _, req := range []*codec.Command{
+			request(codec.RequestGetMaxOffset, "topic", topic, "queueId", "0"),
+			request(codec.RequestViewMessageByID, "offset", strconv.FormatInt(id.Pos, 10)), // the record decides
 		} {
 			signedBy("shop", req)
 			direct.ask(req, nil)
 			err := forwarded.call(req).Err()
-			require.Equal(t, passes, err == nil, "%s of %s: %v", protocol.RequestCode(req.Code), topic, err)
+			require.Equal(t, passes, err == nil, "%s of %s: %v", codec.RequestCode(req.Code), topic, err)
 		}
 	}
 

@@ -15,6 +15,7 @@ import (
 	"rmq/internal/server/certs/certtest"
 	"rmq/internal/server/health"
 	"rmq/internal/server/witness"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -79,9 +80,9 @@ func TestFailoverPair(t *testing.T) {
 			awaitKind(t, s.nodes[first], health.WitnessSharesHost)
 			s.root().send("T", 0, "paired")
 			slave := connectAs(t, s.nodes[second], "root", "r")
-			forced := slave.call(request(protocol.RequestPromoteReplica, "acceptLoss", "true"))
+			forced := slave.call(request(codec.RequestPromoteReplica, "acceptLoss", "true"))
 			require.Contains(t, slave.require(forced, protocol.ResponseSystemError), "mqadmin electMaster")
-			s.root().ask(request(protocol.RequestTransferLeader, "peer", s.nodes[second].Config().ClientAddr()), nil)
+			s.root().ask(request(codec.RequestTransferLeader, "peer", s.nodes[second].Config().ClientAddr()), nil)
 			awaitRole(t, s.nodes[first], false)
 			s.awaitTicket()
 
@@ -149,7 +150,7 @@ func TestFailoverKeepsAccessControl(t *testing.T) {
 	awaitKind(t, open, health.AccessControlOff)
 	until(t, "they are paired", func() bool { return open.lead.Failover().Partner != "" })
 	p := s.root()
-	require.Contains(t, p.require(p.call(request(protocol.RequestTransferLeader)), protocol.ResponseSystemError), "access control is off")
+	require.Contains(t, p.require(p.call(request(codec.RequestTransferLeader)), protocol.ResponseSystemError), "access control is off")
 
 	s.stop(master)
 	awaitRole(t, open, true)

@@ -13,6 +13,7 @@ import (
 	"rmq/internal/broker/core/produce"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -46,7 +47,7 @@ func TestFollowerForwardsSends(t *testing.T) {
 	l, f := connect(t, lead), connect(t, follow)
 	l.send("T", 0, "first")
 
-	sent := func(ser protocol.Serialize, req *protocol.Command) {
+	sent := func(ser protocol.Serialize, req *codec.Command) {
 		t.Helper()
 		req.Serialize = ser
 		resp := f.call(req)
@@ -56,7 +57,7 @@ func TestFollowerForwardsSends(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, lead.env.StoreHost, id.Host)
 		require.Equal(t, "DefaultRegion", resp.GetString("MSG_REGION"))
-		require.Equal(t, lead.env.Advertised(), resp.GetString(protocol.ExtLeaderAddr))
+		require.Equal(t, lead.env.Advertised(), resp.GetString(codec.ExtLeaderAddr))
 		l.dispatched()
 		offset, err := strconv.ParseInt(resp.GetString("queueOffset"), 10, 64)
 		require.NoError(t, err)
@@ -66,11 +67,11 @@ func TestFollowerForwardsSends(t *testing.T) {
 	}
 	sent(protocol.JSON, sendRequest("T", 0, "letters"))
 	sent(protocol.Binary, sendRequest("T", 0, "binary"))
-	long := protocol.AppendSendRequest(nil, protocol.RequestSendMessage, 1, 0, protocol.JSON, &protocol.SendHeader{
+	long := codec.AppendSendRequest(nil, codec.RequestSendMessage, 1, 0, protocol.JSON, &codec.SendHeader{
 		ProducerGroup: []byte("PG"), Topic: []byte("T"), DefaultTopic: []byte("TBW102"), DefaultTopicQueueNums: 4, Properties: []byte("KEYS\x01k\x02"),
 	}, 0)
-	var req protocol.Command
-	require.NoError(t, protocol.ParseCommand(long[4:], &req))
+	var req codec.Command
+	require.NoError(t, codec.ParseCommand(long[4:], &req))
 	req.Body = []byte("names")
 	sent(protocol.JSON, &req)
 
@@ -87,9 +88,9 @@ func TestFollowerForwardsSends(t *testing.T) {
 	}, eventually, time.Millisecond)
 
 	// What is refused is refused by the leader, in the same words. So are transactions.
-	for _, no := range []*protocol.Command{
+	for _, no := range []*codec.Command{
 		sendRequest("T", 9, "no such queue"), sendRequest("T", 0, ""), sendRequest("T", 0, "half", "TRAN_MSG", "true"),
-		with(sendRequest("T", 0, "half"), "f", "4"), request(protocol.RequestEndTransaction, "commitLogOffset", "0"),
+		with(sendRequest("T", 0, "half"), "f", "4"), request(codec.RequestEndTransaction, "commitLogOffset", "0"),
 	} {
 		want, got := l.call(no.Clone()), f.call(no.Clone())
 		require.NotZero(t, want.Code)
@@ -98,15 +99,15 @@ func TestFollowerForwardsSends(t *testing.T) {
 	}
 
 	// Nothing is passed on twice.
-	resp := f.call(with(sendRequest("T", 0, "ring"), protocol.ExtForwardedFor, "10.0.0.1:1"))
+	resp := f.call(with(sendRequest("T", 0, "ring"), codec.ExtForwardedFor, "10.0.0.1:1"))
 	f.require(resp, protocol.ResponseServiceNotAvailable)
-	require.Equal(t, lead.env.Advertised(), resp.GetString(protocol.ExtLeaderAddr))
+	require.Equal(t, lead.env.Advertised(), resp.GetString(codec.ExtLeaderAddr))
 
 	require.Regexp(t, `\nrmq_sends_forwarded_total{[^}]*} [1-9]`, scraped(follow))
 
 	// Off by one key, while it runs.
 	require.EqualValues(t, 0, follow.produce.Sending.Load())
-	off := request(protocol.RequestUpdateBrokerConfig)
+	off := request(codec.RequestUpdateBrokerConfig)
 	off.Body = []byte("writeForwardingEnable=false\n")
 	f.require(f.call(off), protocol.ResponseSuccess)
 	f.require(f.call(sendRequest("T", 0, "off")), protocol.ResponseServiceNotAvailable)
@@ -121,23 +122,23 @@ func TestFollowerAsksLeader(t *testing.T) {
 	l, f := connect(t, lead), connect(t, follow)
 	l.send("T", 0, "bad")
 	l.dispatched()
-	beat := protocol.HeartbeatData{ClientID: "c1", ConsumerDataSet: []protocol.ConsumerData{{GroupName: "g"}}}
-	l.require(l.call(withBody(request(protocol.RequestHeartBeat), beat)), protocol.ResponseSuccess)
+	beat := codec.HeartbeatData{ClientID: "c1", ConsumerDataSet: []codec.ConsumerData{{GroupName: "g"}}}
+	l.require(l.call(withBody(request(codec.RequestHeartBeat), beat)), protocol.ResponseSuccess)
 	rec := l.pull("g", "T", 0, 0, "*", 0).records[0]
 	f.require(f.call(sendBackRequest(&rec, "g", 1)), protocol.ResponseSuccess)
 	require.NotNil(t, lead.Topics.Get("%RETRY%g"))
-	resp := f.call(request(protocol.RequestGetConsumerListByGroup, "consumerGroup", "g"))
+	resp := f.call(request(codec.RequestGetConsumerListByGroup, "consumerGroup", "g"))
 	f.require(resp, protocol.ResponseSuccess)
 	require.Contains(t, string(resp.Body), "c1")
 
 	// What tools ask of every broker in a route they get once.
 	l.send("T", 0, "x", "KEYS", "k")
-	find := request(protocol.RequestQueryMessage, "topic", "T", "key", "k", "maxNum", "32", "beginTimestamp", "0", "endTimestamp", strconv.FormatInt(time.Now().Add(time.Hour).UnixMilli(), 10))
+	find := request(codec.RequestQueryMessage, "topic", "T", "key", "k", "maxNum", "32", "beginTimestamp", "0", "endTimestamp", strconv.FormatInt(time.Now().Add(time.Hour).UnixMilli(), 10))
 	l.dispatched()
 	l.require(l.call(find.Clone()), protocol.ResponseSuccess)
 	follow.lead.InRoutes.Store(true)
 	f.require(f.call(find.Clone()), protocol.ResponseQueryNotFound)
-	resp = f.call(request(protocol.RequestQueryConsumeTimeSpan, "topic", "T", "group", "g"))
+	resp = f.call(request(codec.RequestQueryConsumeTimeSpan, "topic", "T", "group", "g"))
 	f.require(resp, protocol.ResponseSuccess)
 	require.JSONEq(t, `{"consumeTimeSpanSet":[]}`, string(resp.Body))
 }
@@ -154,7 +155,7 @@ func TestForwardsWaitForSuccessor(t *testing.T) {
 	until(t, "it has stepped down", func() bool { return !former.lead.Leads() })
 
 	p := connect(t, former)
-	response := make(chan *protocol.Command, 1)
+	response := make(chan *codec.Command, 1)
 	brokertest.Spawn(t, func() { response <- p.call(sendRequest("T", 0, "between")) })
 	until(t, "the send waits, or has failed", func() bool {
 		f := former.produce.Forwarder
@@ -234,7 +235,7 @@ func TestForwardsWaitForLeader(t *testing.T) {
 		h.nodes[0].events.Role(replication.Status{Mode: replication.Raft, Role: replication.ReadOnly, ID: "n0", Leader: "n0", Client: b.env.Advertised(), Why: "just elected"})
 		answer := make(chan *remoting.Call, 1)
 		require.NoError(t, connect(t, b).conn.Start(&remoting.Call{
-			Request: with(sendRequest("T", 0, "x"), protocol.ExtForwardedFor, "10.0.0.1:1"), Timeout: eventually,
+			Request: with(sendRequest("T", 0, "x"), codec.ExtForwardedFor, "10.0.0.1:1"), Timeout: eventually,
 			Done: func(c *remoting.Call) { answer <- c },
 		}))
 		require.Eventually(t, func() bool { return b.produce.Forwarder.Parked.Load() == 1 }, eventually, time.Millisecond)
@@ -304,7 +305,7 @@ func TestForwardsLeaveSilentLeader(t *testing.T) {
 	a, b, c := startMember(t, h, 0), startMember(t, h, 1), startMember(t, h, 2)
 	h.electMember(t, a, 0, b, c)
 	p := connect(t, b)
-	done := make(chan *protocol.Command, 1)
+	done := make(chan *codec.Command, 1)
 	call := &remoting.Call{Request: sendRequest("T", 0, "open"), Timeout: eventually, Done: func(c *remoting.Call) {
 		if c.Err == nil {
 			done <- c.Response.Clone()

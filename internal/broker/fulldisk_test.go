@@ -12,6 +12,7 @@ import (
 	"rmq/internal/base/vfs"
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/server/health"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -79,13 +80,13 @@ func TestFullDiskKeepsPending(t *testing.T) {
 			p.send("T", 0, "x")
 			p.beat("client", "G", "T")
 			p.commitTo("G", "T", 0)
-			p.ask(request(protocol.RequestUnregisterClient, "clientID", "client", "consumerGroup", "G"), nil)
+			p.ask(request(codec.RequestUnregisterClient, "clientID", "client", "consumerGroup", "G"), nil)
 			return func() { p.commitTo("G", "T", 1) }
 		}},
 		"not pulled yet": {"consumer group G (queue 0 of T)", func(p *peer) func() {
 			p.send("T", 0, "x")
 			p.beat("client", "G", "T")
-			return func() { p.ask(request(protocol.RequestDeleteSubscriptionGroup, "groupName", "G"), nil) }
+			return func() { p.ask(request(codec.RequestDeleteSubscriptionGroup, "groupName", "G"), nil) }
 		}},
 		"unacknowledged": {"consumer group g (queue 0 of t)", func(p *peer) func() {
 			p.send("t", 0, "first")
@@ -113,7 +114,7 @@ func TestFullDiskKeepsPending(t *testing.T) {
 			id, err := message.ParseID(p.send("T", 0, "x").GetString("msgId"))
 			require.NoError(p.tb, err)
 			p.beat("client", "G")
-			p.ask(request(protocol.RequestConsumerSendMsgBack, "group", "G", "offset", strconv.FormatInt(id.Pos, 10), "delayLevel", "-1"), nil)
+			p.ask(request(codec.RequestConsumerSendMsgBack, "group", "G", "offset", strconv.FormatInt(id.Pos, 10), "delayLevel", "-1"), nil)
 			return func() { p.deleteTopic("%DLQ%G") }
 		}},
 		"delayed": {"delayed messages", func(p *peer) func() {
@@ -155,7 +156,7 @@ func TestFullDiskDeletes(t *testing.T) {
 	}{
 		"no group": {"brokerId=0", func(*peer) {}},
 		"broadcasting": {"brokerId=0", func(p *peer) {
-			p.beatFrom("G", protocol.ConsumeFromFirstOffset, protocol.Broadcasting)
+			p.beatFrom("G", codec.ConsumeFromFirstOffset, codec.Broadcasting)
 			p.pull("G", "T", 0, 0, "*", 0)
 		}},
 		"a tool has looked": {"brokerId=0", func(p *peer) { p.pull("TOOLS_CONSUMER", "T", 0, 0, "*", 0) }},

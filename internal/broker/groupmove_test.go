@@ -14,6 +14,7 @@ import (
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/broker/addon/receive/pop"
 	"rmq/internal/broker/core/pull"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -84,13 +85,13 @@ func (r reader) write(bodies ...string) {
 
 func (r reader) reset(millis int64, more ...string) {
 	fields := append([]string{"group", r.group, "topic", chats, "timestamp", fmt.Sprint(millis)}, more...)
-	r.ask(request(protocol.RequestInvokeBrokerToResetOffset, fields...), nil)
+	r.ask(request(codec.RequestInvokeBrokerToResetOffset, fields...), nil)
 }
 
 // figures returns the progress in queue 0, as tools get it without naming a topic.
 func (r reader) figures() protocol.OffsetWrapper {
 	var s protocol.ConsumeStats
-	r.ask(request(protocol.RequestGetConsumeStats, "consumerGroup", r.group), &s)
+	r.ask(request(codec.RequestGetConsumeStats, "consumerGroup", r.group), &s)
 	w, ok := s.OffsetTable[protocol.MessageQueue{Topic: chats, BrokerName: "broker-a"}]
 	require.True(r.tb, ok, "the topic is missing in %v", s.OffsetTable)
 	return w
@@ -119,11 +120,11 @@ func TestProgressCountsMessages(t *testing.T) {
 		}
 
 		for offset, want := range []bool{true, false, true, true, true, false} {
-			resp := r.ask(request(protocol.RequestGetMessageState, "consumerGroup", "g", "topic", chats, "queueId", "0", "offset", fmt.Sprint(offset)), nil)
+			resp := r.ask(request(codec.RequestGetMessageState, "consumerGroup", "g", "topic", chats, "queueId", "0", "offset", fmt.Sprint(offset)), nil)
 			require.Equal(t, strconv.FormatBool(want), resp.GetString("consumed"), offset)
 		}
-		var groups protocol.GroupList
-		r.ask(request(protocol.RequestQueryTopicConsumeByWho, "topic", chats), &groups)
+		var groups codec.GroupList
+		r.ask(request(codec.RequestQueryTopicConsumeByWho, "topic", chats), &groups)
 		require.Equal(t, []string{"g"}, groups.GroupList)
 	})
 }
@@ -175,8 +176,8 @@ func TestHeldPopFollowsAdministrator(t *testing.T) {
 	r := reader{peer: m.peer}.join("g")
 	r.write("0")
 	r.take(0)
-	hold := func() chan *protocol.Command {
-		done := make(chan *protocol.Command)
+	hold := func() chan *codec.Command {
+		done := make(chan *codec.Command)
 		other := connect(t, b)
 		go func() { done <- other.call(popRequest("g", chats, time.Hour, 10*eventually)) }()
 		require.Eventually(t, func() bool { return b.receive.PopHolds.Waiting(chats, "g", -1) == 1 }, eventually, time.Millisecond)
@@ -198,7 +199,7 @@ func TestHeldPopFollowsAdministrator(t *testing.T) {
 // Proves that a group which is forbidden to read a topic cannot pop it either.
 func TestForbiddenGroupCannotPop(t *testing.T) {
 	eachWay(t, func(t *testing.T, r reader) {
-		r.ask(request(protocol.RequestUpdateAndGetGroupForbidden, "group", "g", "topic", chats, "readable", "false"), nil)
+		r.ask(request(codec.RequestUpdateAndGetGroupForbidden, "group", "g", "topic", chats, "readable", "false"), nil)
 		req := popRequest("g", chats, time.Hour, 0)
 		if r.lite {
 			req = r.member().popRequest(0)
@@ -218,7 +219,7 @@ func TestCloneCopiesOpenMessages(t *testing.T) {
 		copied.take(0)
 
 		clone := func(dest string) {
-			r.ask(request(protocol.RequestCloneGroupOffset, "srcGroup", "g", "destGroup", dest, "topic", chats), nil)
+			r.ask(request(codec.RequestCloneGroupOffset, "srcGroup", "g", "destGroup", dest, "topic", chats), nil)
 		}
 		clone("copy")
 		require.Equal(t, [2]int64{2, 0}, copied.lag())
@@ -234,7 +235,7 @@ func TestCommitOfToolMovesGroup(t *testing.T) {
 	eachWay(t, func(t *testing.T, r reader) {
 		r.write("0", "1")
 		r.take(0)
-		commit := request(protocol.RequestUpdateConsumerOffset, "consumerGroup", "g", "topic", chats, "queueId", "0", "commitOffset", "1")
+		commit := request(codec.RequestUpdateConsumerOffset, "consumerGroup", "g", "topic", chats, "queueId", "0", "commitOffset", "1")
 		if r.lite {
 			require.Contains(t, r.refused(commit.Clone(), protocol.ResponseIllegalOperation), "use resetOffsetByTime")
 			commit.Add("reset", "true")
@@ -249,12 +250,12 @@ func TestCommitOfToolMovesGroup(t *testing.T) {
 func TestMovesSurvivePowerCut(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		req  *protocol.Command
+		req  *codec.Command
 		want []string
 	}{
-		"reset":  {request(protocol.RequestInvokeBrokerToResetOffset, "group", "g", "topic", chats, "timestamp", "0"), []string{"0", "1"}},
-		"delete": {request(protocol.RequestDeleteSubscriptionGroup, "groupName", "g", "cleanOffset", "true"), []string{"0", "1"}},
-		"clone":  {request(protocol.RequestCloneGroupOffset, "srcGroup", "idle", "destGroup", "g", "topic", chats), []string{"1"}},
+		"reset":  {request(codec.RequestInvokeBrokerToResetOffset, "group", "g", "topic", chats, "timestamp", "0"), []string{"0", "1"}},
+		"delete": {request(codec.RequestDeleteSubscriptionGroup, "groupName", "g", "cleanOffset", "true"), []string{"0", "1"}},
+		"clone":  {request(codec.RequestCloneGroupOffset, "srcGroup", "idle", "destGroup", "g", "topic", chats), []string{"1"}},
 	} {
 		for _, lite := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, " lite=", lite), func(t *testing.T) {
@@ -295,14 +296,14 @@ func TestDeadLetterOfLiteTopicComesAgain(t *testing.T) {
 		x.take(0)
 	}
 
-	var letters []*protocol.Command
+	var letters []*codec.Command
 	for _, offset := range []int64{0, 39} {
 		require.NoError(t, b.receive.Pops.Bury(&pop.Queue{Key: pop.Key{Group: "g", Topic: chats}}, offset, 3))
 	}
 	r.dispatched()
 	for _, letter := range r.pull("x", message.DLQPrefix+"g", 0, 0, "*", 0).records {
-		req := request(protocol.RequestConsumerSendMsgBack, "group", "g", "offset", fmt.Sprint(letter.PhysicalOffset), "delayLevel", "1", "maxReconsumeTimes", "4")
-		req.Version = protocol.Version
+		req := request(codec.RequestConsumerSendMsgBack, "group", "g", "offset", fmt.Sprint(letter.PhysicalOffset), "delayLevel", "1", "maxReconsumeTimes", "4")
+		req.Version = codec.Version
 		letters = append(letters, req)
 		r.ask(req.Clone(), nil)
 	}
@@ -338,7 +339,7 @@ func TestHeldPullPassesSkippedMessages(t *testing.T) {
 	b, p := startSmall(t)
 	p.send("t", 0, "first")
 	p.dispatched()
-	done := make(chan *protocol.Command)
+	done := make(chan *codec.Command)
 	other := connect(t, b)
 	go func() { done <- other.call(pullRequest("g", "t", 0, 1, "wanted", 10*time.Minute)) }()
 	require.Eventually(t, func() bool { return b.pull.Holds.Len() == 1 }, eventually, time.Millisecond)

@@ -14,6 +14,7 @@ import (
 	"rmq/internal/base/vfs"
 	"rmq/internal/server/certs/certtest"
 	"rmq/internal/server/health"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -28,7 +29,7 @@ func awaitCondition(t *testing.T, b *Broker, kind health.Kind) {
 	t.Helper()
 	until(t, string(kind), func() bool { return has(b, kind) })
 	var report health.Report
-	require.NoError(t, json.Unmarshal(connect(t, b).call(request(protocol.RequestGetHealth)).Body, &report))
+	require.NoError(t, json.Unmarshal(connect(t, b).call(request(codec.RequestGetHealth)).Body, &report))
 	i := slices.IndexFunc(report.Conditions, func(c health.Condition) bool { return c.Kind == kind })
 	require.GreaterOrEqual(t, i, 0)
 	require.NotZero(t, report.Conditions[i].Since)
@@ -104,7 +105,7 @@ func TestPlantedFaults(t *testing.T) {
 		require.NoError(t, stopBroker(slave))
 		awaitNote(t, b, health.ReplicaMissing)
 		p := connect(t, b)
-		forget := func(which string) *protocol.Command { return request(protocol.RequestForgetBroker, "broker", which) }
+		forget := func(which string) *codec.Command { return request(codec.RequestForgetBroker, "broker", which) }
 		for _, which := range []string{slave.env.Advertised(), "broker-a:1", "broker-a"} {
 			slave = startBroker(t, o)
 			until(t, "it is back", func() bool { return len(b.Replication().Peers) == 1 && !has(b, health.ReplicaMissing) })

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Proves that a broker tells what came in, went out and waits, a value a minute, for itself, a topic and a group.
@@ -15,8 +15,8 @@ func TestHistory(t *testing.T) {
 	var later atomic.Int64
 	p := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir()), Clock: func() time.Time { return time.Now().Add(time.Duration(later.Load())) }}))
 	p.ask(topicRequest("T", "readQueueNums", "1", "writeQueueNums", "1"), nil)
-	ask := func(fields ...string) (h protocol.History) {
-		p.ask(request(protocol.RequestGetHistory, fields...), &h)
+	ask := func(fields ...string) (h codec.History) {
+		p.ask(request(codec.RequestGetHistory, fields...), &h)
 		return h
 	}
 	require.Empty(t, ask().In, "nothing is known before the first minute")
@@ -27,10 +27,10 @@ func TestHistory(t *testing.T) {
 	}
 	p.dispatched()
 	p.pull("G", "T", 0, 0, "*", 0)
-	p.ask(request(protocol.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "2"), nil)
+	p.ask(request(codec.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "2"), nil)
 	later.Add(int64(time.Minute / 2))
 	p.b.monitor.SampleHistory()
-	p.ask(request(protocol.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "6"), nil)
+	p.ask(request(codec.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "6"), nil)
 	later.Add(int64(time.Minute))
 	p.b.monitor.SampleHistory()
 

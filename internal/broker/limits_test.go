@@ -10,6 +10,7 @@ import (
 	"rmq/internal/base/vfs"
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -88,7 +89,7 @@ func TestQueryLimits(t *testing.T) {
 	}
 	p.dispatched()
 	query := func(key, most string, more ...string) int {
-		return len(parseRecords(t, p.ask(request(protocol.RequestQueryMessage, append([]string{
+		return len(parseRecords(t, p.ask(request(codec.RequestQueryMessage, append([]string{
 			"topic", "T", "key", key, "maxNum", most, "beginTimestamp", "0", "endTimestamp", "9223372036854775807",
 		}, more...)...), nil).Body))
 	}
@@ -119,12 +120,12 @@ func TestQueueLimits(t *testing.T) {
 
 	// Which changes at run time, also for work that is there.
 	p := connect(t, b)
-	p.ask(withBody(request(protocol.RequestUpdateBrokerConfig), "pullThreadPoolQueueCapacity=20\npullMessageThreadPoolNums=1\nmaxMessageSize=10"), nil)
+	p.ask(withBody(request(codec.RequestUpdateBrokerConfig), "pullThreadPoolQueueCapacity=20\npullMessageThreadPoolNums=1\nmaxMessageSize=10"), nil)
 	require.Equal(t, 20, b.mux.QueueState(rpc.FamilyPull).Capacity)
 	require.Equal(t, 1, b.mux.Executors[rpc.FamilyPull].Workers)
 	p.send("T", 0, "0123456789")
 	require.Contains(t, p.refused(sendRequest("T", 0, "0123456789a"), protocol.ResponseMessageIllegal), "maxMessageSize")
-	p.ask(withBody(request(protocol.RequestUpdateBrokerConfig), "maxMessageSize=11"), nil)
+	p.ask(withBody(request(codec.RequestUpdateBrokerConfig), "maxMessageSize=11"), nil)
 	p.send("T", 0, "0123456789a")
 
 	b = startBroker(t, Options{Settings: settings(t, t.TempDir(), append(conf, "brokerFastFailureEnable=false")...)})
@@ -184,9 +185,9 @@ func TestLitePull(t *testing.T) {
 	fast.send("T", 0, "x")
 	fast.dispatched()
 	req := pullRequest("G", "T", 0, 0, "*", 0)
-	req.Code = int32(protocol.RequestLitePullMessage)
+	req.Code = int32(codec.RequestLitePullMessage)
 	require.Equal(t, []string{"x"}, parsePulled(t, connect(t, b).call(req)).bodies())
-	for _, code := range []protocol.RequestCode{protocol.RequestLitePullMessage, protocol.RequestPullMessage} {
+	for _, code := range []codec.RequestCode{codec.RequestLitePullMessage, codec.RequestPullMessage} {
 		req.Code = int32(code)
 		fast.require(fast.call(req), protocol.ResponseRequestCodeNotSupported)
 	}
@@ -198,7 +199,7 @@ func TestNoLitePull(t *testing.T) {
 	p.send("T", 0, "x")
 	p.dispatched()
 	req := pullRequest("G", "T", 0, 0, "*", 0)
-	req.Code = int32(protocol.RequestLitePullMessage)
+	req.Code = int32(codec.RequestLitePullMessage)
 	p.require(p.call(req), protocol.ResponseNoPermission)
 	require.Equal(t, []string{"x"}, p.pull("G", "T", 0, 0, "*", 0).bodies())
 }
@@ -206,7 +207,7 @@ func TestNoLitePull(t *testing.T) {
 // Producers and messages are told the region, and whether to trace, of the configuration.
 func TestRegionAndTrace(t *testing.T) {
 	p := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir(), "regionId=north", "traceOn=false")}))
-	for _, resp := range []*protocol.Command{p.send("T", 0, "x"), p.call(sendRequest("a b", 0, "x"))} {
+	for _, resp := range []*codec.Command{p.send("T", 0, "x"), p.call(sendRequest("a b", 0, "x"))} {
 		require.Equal(t, "north", resp.GetString("MSG_REGION"))
 		require.Equal(t, "false", resp.GetString("TRACE_ON"))
 	}
@@ -234,7 +235,7 @@ func TestLargePulls(t *testing.T) {
 	}
 	p.dispatched()
 	pull := func(count int32) (records, size int) {
-		req := request(protocol.RequestPullMessage, "consumerGroup", "G", "topic", "T", "queueId", "0", "queueOffset", "0",
+		req := request(codec.RequestPullMessage, "consumerGroup", "G", "topic", "T", "queueId", "0", "queueOffset", "0",
 			"maxMsgNums", strconv.Itoa(int(count)), "sysFlag", "4", "subscription", "*", "commitOffset", "0",
 			"suspendTimeoutMillis", "0", "subVersion", "0")
 		body := p.call(req).Body

@@ -15,6 +15,7 @@ import (
 
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/broker/core/clients"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -46,45 +47,45 @@ func (p *peer) say(lite string, bodies ...string) {
 }
 
 // setGroup changes attributes of a group, given as key and value by turns.
-func (p *peer) setGroup(name string, attributes ...string) *protocol.Command {
+func (p *peer) setGroup(name string, attributes ...string) *codec.Command {
 	g := protocol.NewSubscriptionGroupConfig(name)
 	g.RetryMaxTimes = 2
 	g.Attributes = map[string]string{}
 	for i := 0; i < len(attributes); i += 2 {
 		g.Attributes[attributes[i]] = attributes[i+1]
 	}
-	req := protocol.NewRequest(protocol.RequestUpdateAndCreateSubscriptionGroup)
-	req.Body = protocol.EncodeBody(g)
+	req := codec.NewRequest(codec.RequestUpdateAndCreateSubscriptionGroup)
+	req.Body = codec.EncodeBody(g)
 	return p.call(req)
 }
 
-func (m member) change(action string, start *protocol.OffsetOption, names ...string) *protocol.Command {
-	req := protocol.NewRequest(protocol.RequestLiteSubscriptionCtl)
-	req.Body = protocol.EncodeBody(protocol.LiteSubscriptionBody{SubscriptionSet: []protocol.LiteSubscription{
+func (m member) change(action string, start *codec.OffsetOption, names ...string) *codec.Command {
+	req := codec.NewRequest(codec.RequestLiteSubscriptionCtl)
+	req.Body = codec.EncodeBody(codec.LiteSubscriptionBody{SubscriptionSet: []codec.LiteSubscription{
 		{Action: action, ClientID: m.id, Group: m.group, Topic: chats, LiteTopicSet: names, OffsetOption: start},
 	}})
 	return m.call(req)
 }
 
 func (m member) subscribe(names ...string) {
-	m.require(m.change(protocol.LitePartialAdd, nil, names...), protocol.ResponseSuccess)
+	m.require(m.change(codec.LitePartialAdd, nil, names...), protocol.ResponseSuccess)
 }
 
-func (m member) popRequest(poll time.Duration) *protocol.Command {
-	req := protocol.NewRequest(protocol.RequestPopLiteMessage)
-	protocol.EncodeExt(req, protocol.PopLiteHeader{
+func (m member) popRequest(poll time.Duration) *codec.Command {
+	req := codec.NewRequest(codec.RequestPopLiteMessage)
+	codec.EncodeExt(req, codec.PopLiteHeader{
 		ClientID: m.id, ConsumerGroup: m.group, Topic: chats, MaxMsgNum: 32, InvisibleTime: time.Hour.Milliseconds(), PollTime: poll.Milliseconds(),
 	})
 	return req
 }
 
-func (m member) messages(resp *protocol.Command) (all []liteMessage) {
+func (m member) messages(resp *codec.Command) (all []liteMessage) {
 	if resp.Code == int32(protocol.ResponsePollingTimeout) {
 		return nil
 	}
 	m.require(resp, protocol.ResponseSuccess)
-	var h protocol.PopLiteResponse
-	require.NoError(m.tb, protocol.DecodeExt(resp, &h))
+	var h codec.PopLiteResponse
+	require.NoError(m.tb, codec.DecodeExt(resp, &h))
 	for _, r := range parseRecords(m.tb, resp.Body) {
 		lite := string(r.Properties.Get(message.PropLiteTopic))
 		require.Equal(m.tb, "%LMQ%$"+chats+"$"+lite, string(r.Properties.Get(message.PropLiteQueue)))
@@ -118,8 +119,8 @@ func (m member) await() []liteMessage {
 }
 
 func (m member) ackCode(x liteMessage) protocol.ResponseCode {
-	req := protocol.NewRequest(protocol.RequestAckMessage)
-	protocol.EncodeExt(req, protocol.AckMessageHeader{ConsumerGroup: m.group, Topic: chats, Offset: x.number, ExtraInfo: x.receipt, LiteTopic: x.lite})
+	req := codec.NewRequest(codec.RequestAckMessage)
+	codec.EncodeExt(req, codec.AckMessageHeader{ConsumerGroup: m.group, Topic: chats, Offset: x.number, ExtraInfo: x.receipt, LiteTopic: x.lite})
 	return protocol.ResponseCode(m.call(req).Code)
 }
 
@@ -134,8 +135,8 @@ func (m member) ackAll(all []liteMessage) (bodies []string) {
 
 func (m member) giveBack(all ...liteMessage) {
 	for _, x := range all {
-		req := protocol.NewRequest(protocol.RequestChangeMessageInvisibleTime)
-		protocol.EncodeExt(req, protocol.ChangeInvisibleTimeHeader{ConsumerGroup: m.group, Topic: chats, Offset: x.number, ExtraInfo: x.receipt, LiteTopic: x.lite})
+		req := codec.NewRequest(codec.RequestChangeMessageInvisibleTime)
+		codec.EncodeExt(req, codec.ChangeInvisibleTimeHeader{ConsumerGroup: m.group, Topic: chats, Offset: x.number, ExtraInfo: x.receipt, LiteTopic: x.lite})
 		m.require(m.call(req), protocol.ResponseSuccess)
 	}
 }
@@ -175,7 +176,7 @@ func TestLiteTopics(t *testing.T) {
 	require.Equal(t, []string{"a2"}, m.ackAll(m.await()))
 	require.Equal(t, "a1", string(m.peer.await(message.DLQPrefix+"g", 0, 0).Body))
 
-	m.require(m.change(protocol.LitePartialRemove, nil, "a"), protocol.ResponseSuccess)
+	m.require(m.change(codec.LitePartialRemove, nil, "a"), protocol.ResponseSuccess)
 	m.say("a", "a3")
 	require.Empty(t, m.popNow())
 	second := member{connect(t, b), "g", "c2"}
@@ -212,22 +213,22 @@ func TestLiteStartOffsets(t *testing.T) {
 		value int64
 		want  string
 	}{
-		{protocol.OffsetByPolicy, protocol.PolicyLast, "01234"},
-		{protocol.OffsetByPolicy, protocol.PolicyLast, ""},
-		{protocol.OffsetByPolicy, protocol.PolicyMin, "01234"},
-		{protocol.OffsetByNumber, 3, "34"},
-		{protocol.OffsetByNumber, 99, ""},
-		{protocol.OffsetByTail, 1, "4"},
-		{protocol.OffsetByTail, 0, ""},
-		{protocol.OffsetByTail, 99, "01234"},
-		{protocol.OffsetByTime, 1, "01234"},
-		{protocol.OffsetByTime, time.Now().Add(time.Hour).UnixMilli(), ""},
+		{codec.OffsetByPolicy, codec.PolicyLast, "01234"},
+		{codec.OffsetByPolicy, codec.PolicyLast, ""},
+		{codec.OffsetByPolicy, codec.PolicyMin, "01234"},
+		{codec.OffsetByNumber, 3, "34"},
+		{codec.OffsetByNumber, 99, ""},
+		{codec.OffsetByTail, 1, "4"},
+		{codec.OffsetByTail, 0, ""},
+		{codec.OffsetByTail, 99, "01234"},
+		{codec.OffsetByTime, 1, "01234"},
+		{codec.OffsetByTime, time.Now().Add(time.Hour).UnixMilli(), ""},
 	} {
-		m.require(m.change(protocol.LitePartialAdd, &protocol.OffsetOption{Type: c.kind, Value: c.value}, "a"), protocol.ResponseSuccess)
+		m.require(m.change(codec.LitePartialAdd, &codec.OffsetOption{Type: c.kind, Value: c.value}, "a"), protocol.ResponseSuccess)
 		require.Equal(t, c.want, strings.Join(m.ackAll(m.popNow()), ""), "%s %d", c.kind, c.value)
 	}
 	m.group = "late"
-	m.require(m.change(protocol.LitePartialAdd, &protocol.OffsetOption{Type: protocol.OffsetByPolicy, Value: protocol.PolicyMax}, "a"), protocol.ResponseSuccess)
+	m.require(m.change(codec.LitePartialAdd, &codec.OffsetOption{Type: codec.OffsetByPolicy, Value: codec.PolicyMax}, "a"), protocol.ResponseSuccess)
 	m.say("a", "5")
 	require.Equal(t, []string{"5"}, m.ackAll(m.await()))
 }
@@ -238,7 +239,7 @@ func TestLiteWildcard(t *testing.T) {
 	b, m := startChats(t)
 	m.require(m.setGroup("g", "+lite.bind.topic", chats, "+lite.sub.wildcard", "*"), protocol.ResponseSuccess)
 	m.say("a", "a0")
-	require.Contains(t, m.require(m.change(protocol.LitePartialAdd, nil, "a"), protocol.ResponseIllegalOperation), "all lite topics")
+	require.Contains(t, m.require(m.change(codec.LitePartialAdd, nil, "a"), protocol.ResponseIllegalOperation), "all lite topics")
 	held := m.popNow()
 	require.Len(t, held, 1)
 	m.say("a", "a1")
@@ -263,7 +264,7 @@ func TestLiteReplay(t *testing.T) {
 	require.Equal(t, []string{"a0"}, second.ackAll(second.await()))
 
 	m.require(m.setGroup("g", "+lite.sub.reset.offset.unsubscribe", "true"), protocol.ResponseSuccess)
-	second.require(second.change(protocol.LitePartialRemove, nil, "a"), protocol.ResponseSuccess)
+	second.require(second.change(codec.LitePartialRemove, nil, "a"), protocol.ResponseSuccess)
 	second.subscribe("a")
 	require.Equal(t, []string{"a0"}, second.ackAll(second.await()))
 }
@@ -272,11 +273,11 @@ func TestLiteReplay(t *testing.T) {
 func TestLiteRefusals(t *testing.T) {
 	t.Parallel()
 	_, m := startChats(t, "enableLmqQuota=true", "maxLmqConsumeQueueNum=1", "maxLiteSubscriptionCount=3")
-	refused := func(resp *protocol.Command, code protocol.ResponseCode, words string) {
+	refused := func(resp *codec.Command, code protocol.ResponseCode, words string) {
 		t.Helper()
 		require.Contains(t, m.require(resp, code), words)
 	}
-	send := func(lite string) *protocol.Command {
+	send := func(lite string) *codec.Command {
 		return m.call(sendRequest(chats, 0, "x", message.PropLiteTopic, lite))
 	}
 	refused(send("a$b"), protocol.ResponseMessageIllegal, "a-z")
@@ -288,16 +289,16 @@ func TestLiteRefusals(t *testing.T) {
 
 	refused(m.setGroup("g", "+lite.sub.model", "Both"), protocol.ResponseInvalidParameter, "Shared, Exclusive")
 	m.require(m.setGroup("g", "+lite.sub.client.quota", "2"), protocol.ResponseSuccess)
-	refused(m.change(protocol.LitePartialAdd, nil, "a"), protocol.ResponseInvalidParameter, "--attributes +lite.bind.topic=Chats")
+	refused(m.change(codec.LitePartialAdd, nil, "a"), protocol.ResponseInvalidParameter, "--attributes +lite.bind.topic=Chats")
 	refused(m.call(m.popRequest(0)), protocol.ResponseInvalidParameter, "not bound")
 	m.require(m.setGroup("g", "+lite.bind.topic", chats), protocol.ResponseSuccess)
-	refused(m.change(protocol.LitePartialAdd, nil, "a", "b", "c"), protocol.ResponseLiteSubscriptionQuotaExceeded, "lite.sub.client.quota")
+	refused(m.change(codec.LitePartialAdd, nil, "a", "b", "c"), protocol.ResponseLiteSubscriptionQuotaExceeded, "lite.sub.client.quota")
 	m.subscribe("a", "b")
-	refused(member{m.peer, "g", "c2"}.change(protocol.LiteCompleteAdd, nil, "a", "b"), protocol.ResponseLiteSubscriptionQuotaExceeded, "maxLiteSubscriptionCount")
-	refused(m.change(protocol.LitePartialAdd, nil, "a\nx"), protocol.ResponseInvalidParameter, "a-z")
+	refused(member{m.peer, "g", "c2"}.change(codec.LiteCompleteAdd, nil, "a", "b"), protocol.ResponseLiteSubscriptionQuotaExceeded, "maxLiteSubscriptionCount")
+	refused(m.change(codec.LitePartialAdd, nil, "a\nx"), protocol.ResponseInvalidParameter, "a-z")
 	refused(m.change("ADD", nil), protocol.ResponseInvalidParameter, "PARTIAL_ADD")
-	refused(m.change(protocol.LitePartialAdd, &protocol.OffsetOption{Type: "FIRST"}, "a"), protocol.ResponseInvalidParameter, "TAIL_N")
-	refused(member{m.peer, "g", " "}.change(protocol.LitePartialAdd, nil, "a"), protocol.ResponseInvalidParameter, "id of the client")
+	refused(m.change(codec.LitePartialAdd, &codec.OffsetOption{Type: "FIRST"}, "a"), protocol.ResponseInvalidParameter, "TAIL_N")
+	refused(member{m.peer, "g", " "}.change(codec.LitePartialAdd, nil, "a"), protocol.ResponseInvalidParameter, "id of the client")
 	refused(m.call(with(m.popRequest(0), "topic", "TBW102")), protocol.ResponseInvalidParameter, "+message.type=LITE")
 	require.Equal(t, protocol.ResponseNoMessage, m.ackCode(liteMessage{lite: "never", receipt: "0 1 1 999 0 broker-a 0 0"}))
 	refused(m.call(topicRequest(chats, "attributes", "+lite.topic.expiration=43201")), protocol.ResponseSystemError, "from -1 to 43200")
@@ -315,31 +316,31 @@ func TestLiteInfo(t *testing.T) {
 	m.say("c", "c0")
 	m.indexed()
 
-	var all protocol.BrokerLiteInfo
-	m.ask(request(protocol.RequestGetBrokerLiteInfo), &all)
+	var all codec.BrokerLiteInfo
+	m.ask(request(codec.RequestGetBrokerLiteInfo), &all)
 	require.Equal(t, []int64{3, 2}, []int64{all.CurrentLmqNum, all.LiteSubscriptionCount})
 	require.Equal(t, map[string][]string{chats: {"g"}}, all.GroupMeta)
-	var parent protocol.ParentTopicInfo
-	m.ask(request(protocol.RequestGetParentTopicInfo, "topic", chats), &parent)
-	require.Equal(t, protocol.ParentTopicInfo{Topic: chats, TTL: -1, Groups: []string{"g"}, LmqNum: 3, LiteTopicCount: 3}, parent)
-	var one protocol.LiteTopicInfo
-	m.ask(request(protocol.RequestGetLiteTopicInfo, "parentTopic", chats, "liteTopic", "a"), &one)
+	var parent codec.ParentTopicInfo
+	m.ask(request(codec.RequestGetParentTopicInfo, "topic", chats), &parent)
+	require.Equal(t, codec.ParentTopicInfo{Topic: chats, TTL: -1, Groups: []string{"g"}, LmqNum: 3, LiteTopicCount: 3}, parent)
+	var one codec.LiteTopicInfo
+	m.ask(request(codec.RequestGetLiteTopicInfo, "parentTopic", chats, "liteTopic", "a"), &one)
 	require.EqualValues(t, 3, one.TopicOffset.MaxOffset)
-	require.Equal(t, []protocol.ClientGroup{{ClientID: "c1", Group: "g"}}, one.Subscriber)
-	var client protocol.LiteClientInfo
-	m.ask(request(protocol.RequestGetLiteClientInfo, "parentTopic", chats, "group", "g", "clientId", "c1", "maxCount", "1"), &client)
+	require.Equal(t, []codec.ClientGroup{{ClientID: "c1", Group: "g"}}, one.Subscriber)
+	var client codec.LiteClientInfo
+	m.ask(request(codec.RequestGetLiteClientInfo, "parentTopic", chats, "group", "g", "clientId", "c1", "maxCount", "1"), &client)
 	require.EqualValues(t, 2, client.LiteTopicCount)
 	require.Equal(t, []string{"a"}, client.LiteTopicSet)
 
-	var group protocol.LiteGroupInfo
-	m.ask(request(protocol.RequestGetLiteGroupInfo, "group", "g", "topK", "1"), &group)
+	var group codec.LiteGroupInfo
+	m.ask(request(codec.RequestGetLiteGroupInfo, "group", "g", "topK", "1"), &group)
 	require.EqualValues(t, 3, group.TotalLagCount)
 	require.Equal(t, []string{"a", "b"}, []string{group.LagCountTopK[0].LiteTopic, group.LagTimestampTopK[0].LiteTopic})
-	m.ask(request(protocol.RequestGetLiteGroupInfo, "group", "g", "liteTopic", "a"), &group)
+	m.ask(request(codec.RequestGetLiteGroupInfo, "group", "g", "liteTopic", "a"), &group)
 	require.EqualValues(t, 1, group.LiteTopicOffsetWrapper.ConsumerOffset)
-	require.Equal(t, clients.Progress{Next: 2, Pulled: 2, End: 5, Oldest: 1, Waiting: 1, Mode: protocol.ProgressLite}, b.progress.ProgressOf("g", chats, 0))
+	require.Equal(t, clients.Progress{Next: 2, Pulled: 2, End: 5, Oldest: 1, Waiting: 1, Mode: codec.ProgressLite}, b.progress.ProgressOf("g", chats, 0))
 
-	m.ask(request(protocol.RequestTriggerLiteDispatch, "group", "g"), nil)
+	m.ask(request(codec.RequestTriggerLiteDispatch, "group", "g"), nil)
 	require.Len(t, m.await(), 3)
 }
 
@@ -368,7 +369,7 @@ func TestLiteTopicsEnd(t *testing.T) {
 	require.Zero(t, again[0].number)
 	require.Equal(t, []string{"a1", "a2"}, m.ackAll(again))
 
-	m.ask(request(protocol.RequestDeleteTopicInBroker, "topic", chats), nil)
+	m.ask(request(codec.RequestDeleteTopicInBroker, "topic", chats), nil)
 	m.makeChats()
 	m.say("a", "new")
 	m.subscribe("a")
@@ -432,7 +433,7 @@ func startChatsPair(t *testing.T) (m member, promote func() *peer) {
 		require.Eventually(t, func() bool { return slave.store.Dispatched() >= master.store.Max() }, eventually, time.Millisecond)
 		require.NoError(t, stopBroker(master))
 		p := connect(t, slave)
-		p.ask(request(protocol.RequestPromoteReplica, "acceptLoss", "true"), nil)
+		p.ask(request(codec.RequestPromoteReplica, "acceptLoss", "true"), nil)
 		require.Eventually(t, slave.lead.Writes, eventually, time.Millisecond)
 		return p
 	}
@@ -459,7 +460,7 @@ func TestLiteDeletedAtNewMaster(t *testing.T) {
 	for _, before := range [][]string{nil, {"before"}} {
 		m, promote := startChatsPair(t)
 		m.say("a", "old", "old", "old")
-		m.ask(request(protocol.RequestDeleteTopicInBroker, "topic", chats), nil)
+		m.ask(request(codec.RequestDeleteTopicInBroker, "topic", chats), nil)
 		m.makeChats()
 		m.say("a", before...)
 		m.peer = promote()

@@ -9,7 +9,7 @@ import (
 
 	"rmq/internal/broker/brokertest"
 	"rmq/internal/broker/core/clients"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // startOrdered runs a broker whose clock can be moved, and a member of group G that has locked a queue.
@@ -41,9 +41,9 @@ func TestDeadOwnerFreesQueues(t *testing.T) {
 	next.beat("second", "G", "T")
 	gone(t, b, owner)
 	require.Empty(t, next.lockOf("G", "second", 0), "the owner may come back")
-	told := len(side.of(protocol.RequestNotifyConsumerIDsChanged))
+	told := len(side.of(codec.RequestNotifyConsumerIDsChanged))
 	shift.Store(int64(clients.LostPatience))
-	require.Eventually(t, func() bool { return len(side.of(protocol.RequestNotifyConsumerIDsChanged)) > told }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return len(side.of(codec.RequestNotifyConsumerIDsChanged)) > told }, eventually, time.Millisecond)
 	require.Equal(t, brokertest.QueuesOf(0), next.lockOf("G", "second", 0))
 }
 
@@ -55,7 +55,7 @@ func TestLivingOwnerKeepsQueues(t *testing.T) {
 		"lock":      func(p *peer) { require.Equal(p.tb, brokertest.QueuesOf(0), p.lockOf("G", "first", 0)) },
 		"pull":      func(p *peer) { p.pull("G", "T", 0, 0, "*", 0) },
 		"commit": func(p *peer) {
-			p.ask(request(protocol.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "0"), nil)
+			p.ask(request(codec.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "0"), nil)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -5,14 +5,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
 // Proves that a consumer which has pulled a topic that was gone begins again when it is back, and only that consumer, and once.
 func TestConsumerOfLostTopic(t *testing.T) {
 	_, p := startSmall(t)
-	pull := func(group, offset string) *protocol.Command {
-		return p.call(request(protocol.RequestPullMessage, "consumerGroup", group, "topic", "T", "queueId", "0", "queueOffset", offset,
+	pull := func(group, offset string) *codec.Command {
+		return p.call(request(codec.RequestPullMessage, "consumerGroup", group, "topic", "T", "queueId", "0", "queueOffset", offset,
 			"maxMsgNums", "32", "sysFlag", "4", "commitOffset", "0", "suspendTimeoutMillis", "0", "subscription", "*", "subVersion", "0"))
 	}
 	p.require(pull("G", "2"), protocol.ResponseTopicNotExist)

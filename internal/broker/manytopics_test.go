@@ -10,6 +10,7 @@ import (
 	"rmq/internal/broker/core/metadata"
 	"rmq/internal/broker/core/metrics"
 	"rmq/internal/broker/core/names"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -23,19 +24,19 @@ func TestManyTopics(t *testing.T) {
 	ns.await(names.TopicSelfTest)
 	p := connect(t, b)
 	system := b.Topics.Len()
-	var list protocol.TopicConfigList
+	var list codec.TopicConfigList
 	var created []string
 	for i := range metadata.LargeTopicTable + 100 {
 		created = append(created, fmt.Sprint("T", i))
 		list.TopicConfigList = append(list.TopicConfigList, protocol.NewTopicConfig(created[i], 1))
 	}
 	list.TopicConfigList = append(list.TopicConfigList, protocol.NewTopicConfig("T7", 5)) // the later one counts
-	withBody := func(code protocol.RequestCode, body any) *protocol.Command {
+	withBody := func(code codec.RequestCode, body any) *codec.Command {
 		req := request(code)
-		req.Body = protocol.EncodeBody(body)
+		req.Body = codec.EncodeBody(body)
 		return req
 	}
-	p.ask(withBody(protocol.RequestUpdateAndCreateTopicList, list), nil)
+	p.ask(withBody(codec.RequestUpdateAndCreateTopicList, list), nil)
 	ns.await("T1099")
 	require.Len(t, b.Topics.All(), system+len(created))
 	require.EqualValues(t, 5, b.Topics.Get("T7").WriteQueueNums)
@@ -43,11 +44,11 @@ func TestManyTopics(t *testing.T) {
 		p.send(topic, 0, "x")
 		p.dispatched()
 		p.pull("G", topic, 0, 0, "*", 0)
-		p.ask(request(protocol.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", topic, "queueId", "0", "commitOffset", "1"), nil)
+		p.ask(request(codec.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", topic, "queueId", "0", "commitOffset", "1"), nil)
 	}
 
-	deleting := func(topics ...string) *protocol.Command {
-		return withBody(protocol.RequestDeleteTopicList, protocol.TopicList{TopicList: topics})
+	deleting := func(topics ...string) *codec.Command {
+		return withBody(codec.RequestDeleteTopicList, codec.TopicList{TopicList: topics})
 	}
 	require.Contains(t, p.refused(deleting("T7", names.TopicSelfTest), protocol.ResponseInvalidParameter), "system topic")
 	require.NotNil(t, b.Topics.Get("T7"))
@@ -80,7 +81,7 @@ func TestMetricsOfManyTopics(t *testing.T) {
 		}
 		p.dispatched()
 		p.pull("G", topic, 0, 0, "*", 0)
-		p.ask(request(protocol.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", topic, "queueId", "0", "commitOffset", "1"), nil)
+		p.ask(request(codec.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", topic, "queueId", "0", "commitOffset", "1"), nil)
 	}
 	use("T1")
 	use("T2")

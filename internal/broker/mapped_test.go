@@ -17,6 +17,7 @@ import (
 	"rmq/engine"
 	"rmq/internal/broker/core/tables"
 	"rmq/internal/replica/ha"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -50,7 +51,7 @@ func TestSlowClientBesideRepair(t *testing.T) {
 			defer conn.Close()
 			require.NoError(t, conn.SetDeadline(time.Now().Add(time.Minute)))
 			for i := range int64(pulls) {
-				_, err = conn.Write(protocol.AppendCommand(nil, pullRequest("G", "T", 0, 0, "*", 0)))
+				_, err = conn.Write(codec.AppendCommand(nil, pullRequest("G", "T", 0, 0, "*", 0)))
 				require.NoError(t, err)
 				require.Eventually(t, func() bool {
 					s := p.b.mux.Server.Stats()

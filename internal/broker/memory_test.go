@@ -16,6 +16,7 @@ import (
 	"rmq/internal/base/memory"
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/server/health"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -47,12 +48,12 @@ func TestShortMemoryStopsGrowth(t *testing.T) {
 	}
 	require.NotEmpty(t, p.pop(popRequest("modest", "T", time.Hour, 0, "initMode=0")))
 
-	growth := map[string]func() *protocol.Command{
-		"the new topic Sent":          func() *protocol.Command { return sendRequest("Sent", 0, "m") },
-		"the new topic Made":          func() *protocol.Command { return topicRequest("Made") },
-		"a new lite topic":            func() *protocol.Command { return sendRequest(chats, 0, "m", message.PropLiteTopic, "new") },
-		"the new consumer group late": func() *protocol.Command { return popRequest("late", "T", time.Hour, 0, "initMode=0") },
-		"consumer group hoarder":      func() *protocol.Command { return popRequest("hoarder", "T", time.Hour, 0) },
+	growth := map[string]func() *codec.Command{
+		"the new topic Sent":          func() *codec.Command { return sendRequest("Sent", 0, "m") },
+		"the new topic Made":          func() *codec.Command { return topicRequest("Made") },
+		"a new lite topic":            func() *codec.Command { return sendRequest(chats, 0, "m", message.PropLiteTopic, "new") },
+		"the new consumer group late": func() *codec.Command { return popRequest("late", "T", time.Hour, 0, "initMode=0") },
+		"consumer group hoarder":      func() *codec.Command { return popRequest("hoarder", "T", time.Hour, 0) },
 	}
 	b.Budget().SetState(80 << 20)
 	b.receive.Pops.CountOpen()
@@ -83,7 +84,7 @@ func TestLargeQuery(t *testing.T) {
 		p.send("T", 0, strings.Repeat("x", 900<<10), "KEYS", "k")
 	}
 	p.dispatched()
-	resp := p.ask(request(protocol.RequestQueryMessage, "topic", "T", "key", "k", "maxNum", "32",
+	resp := p.ask(request(codec.RequestQueryMessage, "topic", "T", "key", "k", "maxNum", "32",
 		"beginTimestamp", "0", "endTimestamp", "9999999999999"), nil)
 	require.Len(t, parseRecords(t, resp.Body), 4)
 	require.Contains(t, string(resp.Remark), "the last 2 of 6 messages are left out, because a response has at most 4096 KiB")

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // scraped is what Prometheus gets, a line a series.
@@ -30,8 +30,8 @@ func TestMetrics(t *testing.T) {
 	}
 	p.dispatched()
 	p.pull("G", "T", 0, 0, "*", 0)
-	p.ask(request(protocol.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "1"), nil)
-	p.ask(request(protocol.RequestUpdateAndCreateTopic, "topic", "U", "defaultTopic", "TBW102", "readQueueNums", "1", "writeQueueNums", "1",
+	p.ask(request(codec.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "1"), nil)
+	p.ask(request(codec.RequestUpdateAndCreateTopic, "topic", "U", "defaultTopic", "TBW102", "readQueueNums", "1", "writeQueueNums", "1",
 		"perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0", "order", "false"), nil)
 	text := scraped(b)
 	at := `cluster="DefaultCluster",node_id="broker-a",node_type="broker"`

@@ -15,6 +15,7 @@ import (
 	"rmq/internal/front/overview"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/server/health"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -103,7 +104,7 @@ func TestNameBelongsToOneLog(t *testing.T) {
 			first.stopAll()
 			for _, b := range second.nodes {
 				p := connectAs(t, b, "root", "r")
-				until(t, "it forgets", func() bool { return p.call(request(protocol.RequestForgetBroker, "broker", "broker-a")).Err() == nil })
+				until(t, "it forgets", func() bool { return p.call(request(codec.RequestForgetBroker, "broker", "broker-a")).Err() == nil })
 			}
 			second.awaitRoutes(a)
 		})
@@ -139,7 +140,7 @@ func TestEmptiedMasterGetsNoName(t *testing.T) {
 	s := startReplicaSet(t, "pair", "namesrvAddr="+nameServer)
 	s.awaitRoutes(a)
 	require.False(t, s.replaceDisk(0).IsMaster())
-	connectAs(t, s.nodes[1], "root", "r").ask(request(protocol.RequestPromoteReplica, "acceptLoss", "true"), nil)
+	connectAs(t, s.nodes[1], "root", "r").ask(request(codec.RequestPromoteReplica, "acceptLoss", "true"), nil)
 	s.settle()
 	s.awaitRoutes(a)
 }

@@ -15,6 +15,7 @@ import (
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/disk/objectstore/s3test"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -37,15 +38,15 @@ func drawNames(rng *rand.Rand, n int) []string {
 	return slices.Compact(all)
 }
 
-func (p *peer) accepts(req *protocol.Command) bool {
+func (p *peer) accepts(req *codec.Command) bool {
 	return p.call(req).Code == int32(protocol.ResponseSuccess)
 }
 
 // readLite returns the bodies of the first batch that a new consumer group gets from lite topics.
 func (p *peer) readLite(group, parent string, lites ...string) (bodies []string) {
-	req := protocol.NewRequest(protocol.RequestLiteSubscriptionCtl)
-	req.Body = protocol.EncodeBody(protocol.LiteSubscriptionBody{SubscriptionSet: []protocol.LiteSubscription{
-		{Action: protocol.LitePartialAdd, ClientID: "c", Group: group, Topic: parent, LiteTopicSet: lites},
+	req := codec.NewRequest(codec.RequestLiteSubscriptionCtl)
+	req.Body = codec.EncodeBody(codec.LiteSubscriptionBody{SubscriptionSet: []codec.LiteSubscription{
+		{Action: codec.LitePartialAdd, ClientID: "c", Group: group, Topic: parent, LiteTopicSet: lites},
 	}})
 	p.ask(req, nil)
 	resp := p.ask(with(member{p, group, "c"}.popRequest(eventually/2), "topic", parent), nil)
@@ -86,7 +87,7 @@ func TestAcceptedNames(t *testing.T) {
 			}
 		}
 		p.call(popRequest(name, "Popped", time.Hour, 0, "initMode=0"))
-		if p.accepts(request(protocol.RequestUpdateConsumerOffset, "consumerGroup", name, "topic", "Plain", "queueId", "0", "commitOffset", strconv.Itoa(i))) {
+		if p.accepts(request(codec.RequestUpdateConsumerOffset, "consumerGroup", name, "topic", "Plain", "queueId", "0", "commitOffset", strconv.Itoa(i))) {
 			offsets[name] = int64(i)
 		}
 	}
@@ -104,7 +105,7 @@ func TestAcceptedNames(t *testing.T) {
 			require.Equal(t, []string{parent + lite}, p.readLite("reader"+strconv.Itoa(readers), parent, lite))
 		}
 		for group, offset := range offsets {
-			require.Equal(t, offset, p.offset(protocol.RequestQueryConsumerOffset, "consumerGroup", group, "topic", "Plain", "queueId", "0"), "%q", group)
+			require.Equal(t, offset, p.offset(codec.RequestQueryConsumerOffset, "consumerGroup", group, "topic", "Plain", "queueId", "0"), "%q", group)
 		}
 		awaitHead(t, p.b)
 		require.NoError(t, stopBroker(p.b))

@@ -10,6 +10,7 @@ import (
 
 	"rmq/internal/broker/addon/delay"
 	"rmq/internal/broker/core/produce"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -72,8 +73,8 @@ func TestRecallWithoutSlave(t *testing.T) {
 	due := strconv.FormatInt(clock().Add(time.Hour).UnixMilli(), 10)
 	sent := p.call(sendRequest("T", 0, "recalled", "TIMER_DELIVER_MS", due, message.PropUniqKey, "U1"))
 	p.call(sendRequest("T", 0, "kept", "TIMER_DELIVER_MS", due, message.PropUniqKey, "U2"))
-	req := protocol.NewRequest(protocol.RequestRecallMessage)
-	protocol.EncodeExt(req, &protocol.RecallMessageHeader{Group: "G", Topic: "T", Handle: sent.GetString("recallHandle")})
+	req := codec.NewRequest(codec.RequestRecallMessage)
+	codec.EncodeExt(req, &codec.RecallMessageHeader{Group: "G", Topic: "T", Handle: sent.GetString("recallHandle")})
 	p.ask(req, nil)
 	require.Eventually(t, func() bool { return b.delay.Timer.State().Read == 3 }, eventually, time.Millisecond, "the timer has seen the recall")
 	shift.Store(int64(time.Hour))
@@ -89,16 +90,16 @@ func TestAdminWithoutSlave(t *testing.T) {
 	p.ask(topicRequest("T"), nil)
 	p.require(p.call(sendRequest("T", 0, "x")), protocol.ResponseSlaveNotAvailable)
 	require.EqualValues(t, 1, b.Stats.Topic([]byte("T")).Put.Nums())
-	group := protocol.NewRequest(protocol.RequestUpdateAndCreateSubscriptionGroup)
-	group.Body = protocol.EncodeBody(protocol.NewSubscriptionGroupConfig("G"))
+	group := codec.NewRequest(codec.RequestUpdateAndCreateSubscriptionGroup)
+	group.Body = codec.EncodeBody(protocol.NewSubscriptionGroupConfig("G"))
 	p.ask(group, nil)
-	p.ask(request(protocol.RequestUpdateAndGetGroupForbidden, "group", "G", "topic", "T", "readable", "false"), nil)
-	user := protocol.NewRequest(protocol.RequestAuthCreateUser)
-	protocol.EncodeExt(user, &protocol.UserHeader{Username: "u"})
+	p.ask(request(codec.RequestUpdateAndGetGroupForbidden, "group", "G", "topic", "T", "readable", "false"), nil)
+	user := codec.NewRequest(codec.RequestAuthCreateUser)
+	codec.EncodeExt(user, &codec.UserHeader{Username: "u"})
 	user.Body = []byte(`{"username":"u","password":"secret","userType":"Normal"}`)
 	p.ask(user, nil)
 	p.ask(configUpdate("brokerPermission=4"), nil)
-	p.ask(request(protocol.RequestDeleteSubscriptionGroup, "groupName", "G"), nil)
-	p.ask(request(protocol.RequestDeleteTopicInBroker, "topic", "T"), nil)
+	p.ask(request(codec.RequestDeleteSubscriptionGroup, "groupName", "G"), nil)
+	p.ask(request(codec.RequestDeleteTopicInBroker, "topic", "T"), nil)
 	require.Nil(t, b.Topics.Get("T"))
 }

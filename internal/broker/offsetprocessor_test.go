@@ -13,13 +13,14 @@ import (
 	"rmq/internal/base/vfs"
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/broker/ops/monitor"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
 
 // offset asks for an offset; fields are name and value by turns.
-func (p *peer) offset(code protocol.RequestCode, fields ...string) int64 {
+func (p *peer) offset(code codec.RequestCode, fields ...string) int64 {
 	p.tb.Helper()
 	n, err := strconv.ParseInt(p.ask(request(code, fields...), nil).GetString("offset"), 10, 64)
 	require.NoError(p.tb, err)
@@ -29,8 +30,8 @@ func (p *peer) offset(code protocol.RequestCode, fields ...string) int64 {
 // Where a group begins that has committed nothing: at 0 on a young queue, by its own rule anywhere else.
 func TestQueryOffset(t *testing.T) {
 	p := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir())}))
-	query := func(queue string, more ...string) *protocol.Command {
-		return request(protocol.RequestQueryConsumerOffset, append([]string{"consumerGroup", "G", "topic", "T", "queueId", queue}, more...)...)
+	query := func(queue string, more ...string) *codec.Command {
+		return request(codec.RequestQueryConsumerOffset, append([]string{"consumerGroup", "G", "topic", "T", "queueId", queue}, more...)...)
 	}
 	p.refused(query("0"), protocol.ResponseQueryNotFound) // no topic, no queue
 	p.ask(topicRequest("T"), nil)
@@ -47,8 +48,8 @@ func TestQueryOffset(t *testing.T) {
 	p.refused(query("0"), protocol.ResponseQueryNotFound)
 
 	p.b.Groups.Find("G")
-	commit := func(fields ...string) *protocol.Command {
-		return request(protocol.RequestUpdateConsumerOffset, append([]string{"consumerGroup", "G", "topic", "T"}, fields...)...)
+	commit := func(fields ...string) *codec.Command {
+		return request(codec.RequestUpdateConsumerOffset, append([]string{"consumerGroup", "G", "topic", "T"}, fields...)...)
 	}
 	p.ask(commit("queueId", "0", "commitOffset", "7"), nil)
 	require.Equal(t, "7", p.ask(query("0"), nil).GetString("offset"))
@@ -70,27 +71,27 @@ func TestQueryOffset(t *testing.T) {
 func TestQueueOffsets(t *testing.T) {
 	p := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir())}))
 	at := []string{"topic", "T", "queueId", "0"}
-	require.Zero(t, p.offset(protocol.RequestGetMaxOffset, at...))
-	require.Zero(t, p.offset(protocol.RequestGetMinOffset, at...))
-	require.Zero(t, p.offset(protocol.RequestSearchOffsetByTimestamp, append(at, "timestamp", "5")...))
-	require.Equal(t, "-1", p.ask(request(protocol.RequestGetEarliestMsgStoreTime, at...), nil).GetString("timestamp"))
+	require.Zero(t, p.offset(codec.RequestGetMaxOffset, at...))
+	require.Zero(t, p.offset(codec.RequestGetMinOffset, at...))
+	require.Zero(t, p.offset(codec.RequestSearchOffsetByTimestamp, append(at, "timestamp", "5")...))
+	require.Equal(t, "-1", p.ask(request(codec.RequestGetEarliestMsgStoreTime, at...), nil).GetString("timestamp"))
 	for range 3 {
 		p.send("T", 0, "x")
 	}
 	p.dispatched()
-	require.EqualValues(t, 3, p.offset(protocol.RequestGetMaxOffset, at...))
-	require.Zero(t, p.offset(protocol.RequestGetMinOffset, at...))
+	require.EqualValues(t, 3, p.offset(codec.RequestGetMaxOffset, at...))
+	require.Zero(t, p.offset(codec.RequestGetMinOffset, at...))
 	first, err := p.b.store.StoreTime("T", 0, 0)
 	require.NoError(t, err)
-	require.Equal(t, strconv.FormatInt(first, 10), p.ask(request(protocol.RequestGetEarliestMsgStoreTime, at...), nil).GetString("timestamp"))
+	require.Equal(t, strconv.FormatInt(first, 10), p.ask(request(codec.RequestGetEarliestMsgStoreTime, at...), nil).GetString("timestamp"))
 	search := func(millis int64, bound string) int64 {
-		return p.offset(protocol.RequestSearchOffsetByTimestamp, append(at, "timestamp", strconv.FormatInt(millis, 10), "boundaryType", bound)...)
+		return p.offset(codec.RequestSearchOffsetByTimestamp, append(at, "timestamp", strconv.FormatInt(millis, 10), "boundaryType", bound)...)
 	}
 	require.Zero(t, search(first-1000, "LOWER"))
 	require.Zero(t, search(first-1000, "upper"))
 	require.EqualValues(t, 3, search(first+100_000, "lower"))
 	require.EqualValues(t, 2, search(first+100_000, "UPPER"))
-	require.Contains(t, p.refused(request(protocol.RequestSearchOffsetByTimestamp, at...), protocol.ResponseSystemError), "the header field timestamp is missing")
+	require.Contains(t, p.refused(request(codec.RequestSearchOffsetByTimestamp, at...), protocol.ResponseSystemError), "the header field timestamp is missing")
 }
 
 // Proves that a new group begins at 0 in a queue that never had a message, so that none which comes while it starts is
@@ -98,8 +99,8 @@ func TestQueueOffsets(t *testing.T) {
 func TestNewGroupOnEmptyQueue(t *testing.T) {
 	p := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir())}))
 	p.ask(topicRequest("T"), nil)
-	ask := func(more ...string) *protocol.Command {
-		return request(protocol.RequestQueryConsumerOffset, append([]string{"consumerGroup", "G", "topic", "T", "queueId", "0"}, more...)...)
+	ask := func(more ...string) *codec.Command {
+		return request(codec.RequestQueryConsumerOffset, append([]string{"consumerGroup", "G", "topic", "T", "queueId", "0"}, more...)...)
 	}
 	require.Equal(t, "0", p.ask(ask(), nil).GetString("offset"))
 	p.refused(ask("setZeroIfNotFound", "false"), protocol.ResponseQueryNotFound)
@@ -116,11 +117,11 @@ func TestNoNegativeOffsets(t *testing.T) {
 	for queue := range 4 {
 		p.pull("pulled", "T", queue, 0, "*", 0)
 		p.b.Groups.Find("committed")
-		p.ask(request(protocol.RequestUpdateConsumerOffset, "consumerGroup", "committed", "topic", "T", "queueId", strconv.Itoa(queue), "commitOffset", "-1"), nil)
+		p.ask(request(codec.RequestUpdateConsumerOffset, "consumerGroup", "committed", "topic", "T", "queueId", strconv.Itoa(queue), "commitOffset", "-1"), nil)
 	}
 	for _, group := range []string{"pulled", "committed"} {
 		var stats protocol.ConsumeStats
-		p.ask(request(protocol.RequestGetConsumeStats, "consumerGroup", group, "topic", "T"), &stats)
+		p.ask(request(codec.RequestGetConsumeStats, "consumerGroup", group, "topic", "T"), &stats)
 		require.Len(t, stats.OffsetTable, 4)
 		for _, w := range stats.OffsetTable {
 			require.Equal(t, protocol.OffsetWrapper{}, w, group)
@@ -140,8 +141,8 @@ func TestResetOffset(t *testing.T) {
 	}
 	p.dispatched()
 	b.Groups.Find("G")
-	reset := func(more ...string) *protocol.Command {
-		return request(protocol.RequestInvokeBrokerToResetOffset, append([]string{"topic", "T", "group", "G", "timestamp", "-1", "isForce", "true"}, more...)...)
+	reset := func(more ...string) *codec.Command {
+		return request(codec.RequestInvokeBrokerToResetOffset, append([]string{"topic", "T", "group", "G", "timestamp", "-1", "isForce", "true"}, more...)...)
 	}
 	q := func(id int32) protocol.MessageQueue {
 		return protocol.MessageQueue{Topic: "T", BrokerName: "broker-a", QueueID: id}
@@ -150,15 +151,15 @@ func TestResetOffset(t *testing.T) {
 	p.refused(with(reset(), "group", "H"), protocol.ResponseSubscriptionGroupNotExist)
 	require.Equal(t, "Target offset 7 not in consume queue range [0-5]", p.refused(reset("queueId", "0", "offset", "7"), protocol.ResponseSystemError))
 
-	commit := func(offset string) *protocol.Command {
-		return request(protocol.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", offset)
+	commit := func(offset string) *codec.Command {
+		return request(codec.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", offset)
 	}
 	p.ask(commit("5"), nil)
-	var body protocol.ResetOffsetBody
+	var body codec.ResetOffsetBody
 	p.ask(reset("queueId", "0", "offset", "2"), &body)
 	require.Equal(t, map[protocol.MessageQueue]int64{q(0): 2}, body.OffsetTable)
 	require.Equal(t, "Offset has been previously reset", string(p.ask(commit("5"), nil).Remark))
-	require.EqualValues(t, 2, p.offset(protocol.RequestQueryConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0"))
+	require.EqualValues(t, 2, p.offset(codec.RequestQueryConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0"))
 
 	// It survives a restart.
 	require.NoError(t, stopBroker(b))
@@ -184,8 +185,8 @@ func TestHeldPullHears(t *testing.T) {
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir())})
 	p, admin := connect(t, b), connect(t, b)
 	p.ask(topicRequest("T"), nil)
-	hold := func() <-chan *protocol.Command {
-		answer := make(chan *protocol.Command, 1)
+	hold := func() <-chan *codec.Command {
+		answer := make(chan *codec.Command, 1)
 		require.NoError(t, p.conn.Start(&remoting.Call{Request: pullRequest("G", "T", 0, 0, "*", time.Minute), Timeout: 2 * time.Minute, Done: func(c *remoting.Call) {
 			if c.Err != nil {
 				close(answer)
@@ -197,7 +198,7 @@ func TestHeldPullHears(t *testing.T) {
 		require.Eventually(t, func() bool { return b.pull.Holds.Len() == 1 }, eventually, tick)
 		return answer
 	}
-	reset := request(protocol.RequestInvokeBrokerToResetOffset, "topic", "T", "group", "Other", "timestamp", "-1", "isForce", "true")
+	reset := request(codec.RequestInvokeBrokerToResetOffset, "topic", "T", "group", "Other", "timestamp", "-1", "isForce", "true")
 	b.Groups.Find("Other")
 	answer := hold()
 	admin.ask(reset, nil)
@@ -209,7 +210,7 @@ func TestHeldPullHears(t *testing.T) {
 	require.False(t, b.Offsets.HasReset("G", "T", 0))
 	require.True(t, b.Offsets.HasReset("G", "T", 1))
 	answer = hold()
-	admin.ask(request(protocol.RequestDeleteTopicInBroker, "topic", "T"), nil)
+	admin.ask(request(codec.RequestDeleteTopicInBroker, "topic", "T"), nil)
 	require.Equal(t, protocol.ResponseTopicNotExist, parsePulled(t, <-answer).code)
 }
 
@@ -227,21 +228,21 @@ func TestCloneAndCorrection(t *testing.T) {
 	set("src", "T", 1, 6)
 	set("src", "U", 0, 9)
 	set("src", "Unknown", 0, 1)
-	p.ask(request(protocol.RequestCloneGroupOffset, "srcGroup", "src", "destGroup", "one", "topic", "T", "offline", "false"), nil)
+	p.ask(request(codec.RequestCloneGroupOffset, "srcGroup", "src", "destGroup", "one", "topic", "T", "offline", "false"), nil)
 	require.Equal(t, []string{"T"}, p.b.Offsets.TopicsOf("one"))
-	p.ask(request(protocol.RequestCloneGroupOffset, "srcGroup", "src", "destGroup", "all", "topic", "", "offline", "false"), nil)
+	p.ask(request(codec.RequestCloneGroupOffset, "srcGroup", "src", "destGroup", "all", "topic", "", "offline", "false"), nil)
 	require.Equal(t, []string{"T", "U"}, p.b.Offsets.TopicsOf("all"))
 	require.Equal(t, map[int32]int64{0: 4, 1: 6, 2: 0, 3: 0}, p.b.Offsets.Offsets("all", "T"), "src reads the other queues from 0")
 	p.beat("c", "src", "U")
-	p.ask(request(protocol.RequestCloneGroupOffset, "srcGroup", "src", "destGroup", "two", "topic", "T", "offline", "false"), nil)
+	p.ask(request(codec.RequestCloneGroupOffset, "srcGroup", "src", "destGroup", "two", "topic", "T", "offline", "false"), nil)
 	require.Nil(t, p.b.Offsets.TopicsOf("two"), "online and without the topic")
-	p.ask(request(protocol.RequestCloneGroupOffset, "srcGroup", "src", "destGroup", "two", "topic", "T", "offline", "true"), nil)
+	p.ask(request(codec.RequestCloneGroupOffset, "srcGroup", "src", "destGroup", "two", "topic", "T", "offline", "true"), nil)
 	require.Equal(t, []string{"T"}, p.b.Offsets.TopicsOf("two"))
 
 	set("low", "T", 0, 1)
 	correct := func(filter string) map[int32]int64 {
-		var b protocol.CorrectionOffsetBody
-		p.ask(request(protocol.RequestQueryCorrectionOffset, "filterGroups", filter, "compareGroup", "behind", "topic", "T"), &b)
+		var b codec.CorrectionOffsetBody
+		p.ask(request(codec.RequestQueryCorrectionOffset, "filterGroups", filter, "compareGroup", "behind", "topic", "T"), &b)
 		return b.CorrectionOffsets
 	}
 	require.Equal(t, map[int32]int64{0: 1, 1: 6, 2: 0, 3: 0}, correct(""))
@@ -251,11 +252,11 @@ func TestCloneAndCorrection(t *testing.T) {
 	require.Equal(t, map[int32]int64{0: 4, 1: 6, 2: 0, 3: 0}, correct("low, behind"))
 	require.Nil(t, p.b.Offsets.TopicsOf("low"))
 
-	var all protocol.ConsumerOffsetWrapper
-	p.ask(request(protocol.RequestGetAllConsumerOffset), &all)
+	var all codec.ConsumerOffsetWrapper
+	p.ask(request(codec.RequestGetAllConsumerOffset), &all)
 	require.Equal(t, map[int32]int64{0: 9, 1: 0, 2: 0, 3: 0}, all.OffsetTable["U@all"])
 	require.NotNil(t, all.DataVersion)
-	require.Contains(t, string(p.ask(request(protocol.RequestGetAllDelayOffset), nil).Body), "offsetTable")
+	require.Contains(t, string(p.ask(request(codec.RequestGetAllDelayOffset), nil).Body), "offsetTable")
 }
 
 // Messages by key, unique key, time and id.
@@ -266,11 +267,11 @@ func TestQueryMessages(t *testing.T) {
 		ids = append(ids, p.send("T", 0, strconv.Itoa(i), "KEYS", "k k"+strconv.Itoa(i), "UNIQ_KEY", "U"+strconv.Itoa(i)).GetString("msgId"))
 	}
 	p.dispatched()
-	query := func(key string, more ...string) *protocol.Command {
-		return request(protocol.RequestQueryMessage, append([]string{"topic", "T", "key", key, "maxNum", "32", "beginTimestamp", "0",
+	query := func(key string, more ...string) *codec.Command {
+		return request(codec.RequestQueryMessage, append([]string{"topic", "T", "key", key, "maxNum", "32", "beginTimestamp", "0",
 			"endTimestamp", "9223372036854775807"}, more...)...)
 	}
-	bodies := func(resp *protocol.Command) (out []string) {
+	bodies := func(resp *codec.Command) (out []string) {
 		for b := resp.Body; len(b) > 0; {
 			var r message.Record
 			require.NoError(t, message.ParseRecord(b, &r))
@@ -300,10 +301,10 @@ func TestQueryMessages(t *testing.T) {
 
 	id, err := message.ParseID(ids[1])
 	require.NoError(t, err)
-	require.Equal(t, []string{"1"}, bodies(p.ask(request(protocol.RequestViewMessageByID, "offset", strconv.FormatInt(id.Pos, 10)), nil)))
+	require.Equal(t, []string{"1"}, bodies(p.ask(request(codec.RequestViewMessageByID, "offset", strconv.FormatInt(id.Pos, 10)), nil)))
 	for _, pos := range []int64{id.Pos + 1, p.b.store.Max() + 1, 1 << 40, -1} {
 		require.Equal(t, "can not find message by the offset, "+strconv.FormatInt(pos, 10),
-			p.refused(request(protocol.RequestViewMessageByID, "offset", strconv.FormatInt(pos, 10)), protocol.ResponseSystemError))
+			p.refused(request(codec.RequestViewMessageByID, "offset", strconv.FormatInt(pos, 10)), protocol.ResponseSystemError))
 	}
 }
 
@@ -314,12 +315,12 @@ func TestRuntimeInfo(t *testing.T) {
 	p.send("T", 0, "late", "DELAY", "3")
 	p.dispatched()
 	p.pull("G", "T", 0, 0, "*", 0)
-	var kv protocol.KVTable
-	p.ask(request(protocol.RequestGetBrokerRuntimeInfo), &kv)
-	var brief protocol.KVTable
-	p.ask(request(protocol.RequestGetBrokerRuntimeInfo, "roleOnly", "true"), &brief)
+	var kv codec.KVTable
+	p.ask(request(codec.RequestGetBrokerRuntimeInfo), &kv)
+	var brief codec.KVTable
+	p.ask(request(codec.RequestGetBrokerRuntimeInfo, "roleOnly", "true"), &brief)
 	require.Empty(t, brief.Table, "it leads")
-	who := request(protocol.RequestGetBrokerRuntimeInfo, "replicationOnly", "true")
+	who := request(codec.RequestGetBrokerRuntimeInfo, "replicationOnly", "true")
 	needs, err := monitor.RuntimeInfoRight.Needs(nil, who)
 	require.NoError(t, err)
 	require.Empty(t, needs, "clients of every user look for the leader")
@@ -360,13 +361,13 @@ func TestRuntimeInfo(t *testing.T) {
 	require.True(t, ratio > 0 && ratio <= 1)
 	require.InDelta(t, time.Now().UnixMilli(), mustInt(t, kv.Table["earliestMessageTimeStamp"]), 60_000)
 
-	require.Equal(t, "The stats <TOPIC_PUT_NUMS> <U> not exist", p.refused(request(protocol.RequestViewBrokerStatsData, "statsName", "TOPIC_PUT_NUMS", "statsKey", "U"), protocol.ResponseSystemError))
-	var stats protocol.BrokerStatsData
-	p.ask(request(protocol.RequestViewBrokerStatsData, "statsName", "TOPIC_PUT_NUMS", "statsKey", "T"), &stats)
+	require.Equal(t, "The stats <TOPIC_PUT_NUMS> <U> not exist", p.refused(request(codec.RequestViewBrokerStatsData, "statsName", "TOPIC_PUT_NUMS", "statsKey", "U"), protocol.ResponseSystemError))
+	var stats codec.BrokerStatsData
+	p.ask(request(codec.RequestViewBrokerStatsData, "statsName", "TOPIC_PUT_NUMS", "statsKey", "T"), &stats)
 	// The broker may write a table into its log at any moment.
 	before := p.b.store.Max()
-	var ha protocol.HARuntimeInfo
-	p.ask(request(protocol.RequestGetBrokerHAStatus), &ha)
+	var ha codec.HARuntimeInfo
+	p.ask(request(codec.RequestGetBrokerHAStatus), &ha)
 	require.True(t, ha.Master)
 	require.GreaterOrEqual(t, ha.MasterCommitLogMaxOffset, before)
 	require.LessOrEqual(t, ha.MasterCommitLogMaxOffset, p.b.store.Stats().Appended)
@@ -395,14 +396,14 @@ func TestRequestsAwaitDispatch(t *testing.T) {
 
 			at := []string{"topic", "T", "queueId", "0"}
 			if stuck {
-				require.EqualValues(t, 1, p.offset(protocol.RequestGetMaxOffset, at...))
+				require.EqualValues(t, 1, p.offset(codec.RequestGetMaxOffset, at...))
 				for range 1000 { // a wait for each would outlast the time limit of the tests
-					p.offset(protocol.RequestGetMaxOffset, at...)
+					p.offset(codec.RequestGetMaxOffset, at...)
 				}
 				return
 			}
-			ask := func(req *protocol.Command) <-chan *protocol.Command {
-				answer := make(chan *protocol.Command, 1)
+			ask := func(req *codec.Command) <-chan *codec.Command {
+				answer := make(chan *codec.Command, 1)
 				require.NoError(t, p.conn.Start(&remoting.Call{Request: req, Done: func(c *remoting.Call) {
 					if c.Err == nil {
 						answer <- c.Response.Clone()
@@ -411,13 +412,13 @@ func TestRequestsAwaitDispatch(t *testing.T) {
 				}}))
 				return answer
 			}
-			end := ask(request(protocol.RequestGetMaxOffset, at...))
-			found := ask(request(protocol.RequestQueryMessage, "topic", "T", "key", "second", "maxNum", "1",
+			end := ask(request(codec.RequestGetMaxOffset, at...))
+			found := ask(request(codec.RequestQueryMessage, "topic", "T", "key", "second", "maxNum", "1",
 				"beginTimestamp", "0", "endTimestamp", fmt.Sprint(int64(math.MaxInt64))))
 			pulled := ask(pullRequest("G", "T", 0, 1, "*", 0))
 			atEnd := ask(pullRequest("G", "T", 0, 2, "*", 0))
-			peeked := ask(request(protocol.RequestPeekMessage, "consumerGroup", "H", "topic", "T", "queueId", "0", "maxMsgNums", "2"))
-			p.offset(protocol.RequestGetMinOffset, at...) // all have reached the broker
+			peeked := ask(request(codec.RequestPeekMessage, "consumerGroup", "H", "topic", "T", "queueId", "0", "maxMsgNums", "2"))
+			p.offset(codec.RequestGetMinOffset, at...) // all have reached the broker
 			gate.Open()
 			require.Equal(t, "2", (<-end).GetString("offset"))
 			require.NoError(t, (<-found).Err())

@@ -10,19 +10,20 @@ import (
 	"rmq/internal/broker/brokertest"
 	"rmq/internal/broker/core/clients"
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
 // ownPull is a pull with the subscription of the group's heartbeats.
-func ownPull(group, topic string, offset int64) *protocol.Command {
+func ownPull(group, topic string, offset int64) *codec.Command {
 	return with(with(pullRequest(group, topic, 0, offset, "*", 0), "sysFlag", "0"), "subscription", "")
 }
 
 // lockOf asks for the locks of queues, and returns those that the client has.
 func (p *peer) lockOf(group, client string, queues ...int32) []protocol.MessageQueue {
 	p.tb.Helper()
-	var body protocol.LockBatchResponseBody
-	p.ask(withBody(request(protocol.RequestLockBatchMQ), protocol.LockBatchBody{ConsumerGroup: group, ClientID: client, MQSet: brokertest.QueuesOf(queues...)}), &body)
+	var body codec.LockBatchResponseBody
+	p.ask(withBody(request(codec.RequestLockBatchMQ), codec.LockBatchBody{ConsumerGroup: group, ClientID: client, MQSet: brokertest.QueuesOf(queues...)}), &body)
 	return body.LockOKMQSet
 }
 
@@ -44,8 +45,8 @@ func TestGroupsOutliveRestart(t *testing.T) {
 	p.dispatched()
 	require.Len(t, parsePulled(t, p.call(ownPull("G", "T", 0))).records, 1, "no heartbeat came yet")
 	p.beat("first", "G", "T")
-	var list protocol.GetConsumerListResponseBody
-	p.ask(request(protocol.RequestGetConsumerListByGroup, "consumerGroup", "G"), &list)
+	var list codec.GetConsumerListResponseBody
+	p.ask(request(codec.RequestGetConsumerListByGroup, "consumerGroup", "G"), &list)
 	require.Equal(t, []string{"first", "second"}, list.ConsumerIDList)
 	require.Len(t, b.Consumers.Members("G"), 1)
 	require.Empty(t, q.lockOf("G", "second", 0, 1))
@@ -112,14 +113,14 @@ func TestUnsavedLocksAreRefused(t *testing.T) {
 // does not lock queues again which it has given back: no other consumer could read them.
 func TestLateRequests(t *testing.T) {
 	b, p := startSmall(t)
-	d := protocol.HeartbeatData{ClientID: "gone", ProducerDataSet: []protocol.ProducerData{{GroupName: "PG"}}, ConsumerDataSet: []protocol.ConsumerData{{
-		GroupName: "G", ConsumeType: protocol.ConsumePassively, MessageModel: protocol.Clustering, ConsumeFromWhere: protocol.ConsumeFromLastOffset,
+	d := codec.HeartbeatData{ClientID: "gone", ProducerDataSet: []codec.ProducerData{{GroupName: "PG"}}, ConsumerDataSet: []codec.ConsumerData{{
+		GroupName: "G", ConsumeType: codec.ConsumePassively, MessageModel: codec.Clustering, ConsumeFromWhere: codec.ConsumeFromLastOffset,
 	}}}
-	beat := withBody(request(protocol.RequestHeartBeat), d)
+	beat := withBody(request(codec.RequestHeartBeat), d)
 	p.ask(beat, nil)
 	require.Equal(t, []string{"gone"}, b.Consumers.ClientIDs("G"))
-	p.ask(request(protocol.RequestUnregisterClient, "clientID", "gone", "producerGroup", "PG", "consumerGroup", "G"), nil)
-	again := func(req *protocol.Command) {
+	p.ask(request(codec.RequestUnregisterClient, "clientID", "gone", "producerGroup", "PG", "consumerGroup", "G"), nil)
+	again := func(req *codec.Command) {
 		b.mux.Conns.Range(func(k, _ any) bool {
 			b.mux.Routes.Find(req.Code).Process(k.(*rpc.Conn).Wire, req)
 			return true
@@ -128,10 +129,10 @@ func TestLateRequests(t *testing.T) {
 	again(beat)
 	require.Empty(t, b.Consumers.ClientIDs("G"))
 	require.Nil(t, b.Producers.PickIf("PG", func(*clients.ClientChannel) bool { return true }))
-	queues := protocol.LockBatchBody{ConsumerGroup: "G", ClientID: "gone", MQSet: brokertest.QueuesOf(0, 1)}
-	lock := withBody(request(protocol.RequestLockBatchMQ), queues)
+	queues := codec.LockBatchBody{ConsumerGroup: "G", ClientID: "gone", MQSet: brokertest.QueuesOf(0, 1)}
+	lock := withBody(request(codec.RequestLockBatchMQ), queues)
 	p.ask(lock, nil)
-	p.ask(withBody(request(protocol.RequestUnlockBatchMQ), queues), nil)
+	p.ask(withBody(request(codec.RequestUnlockBatchMQ), queues), nil)
 	again(lock)
 	require.Equal(t, brokertest.QueuesOf(0, 1), p.lockOf("G", "other", 0, 1))
 

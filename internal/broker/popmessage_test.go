@@ -12,6 +12,7 @@ import (
 
 	"rmq/internal/broker/addon/receive"
 	"rmq/internal/broker/addon/receive/pop"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -23,9 +24,9 @@ type popped struct {
 	times         int32
 }
 
-func popRequest(group, topic string, invisible, poll time.Duration, more ...string) *protocol.Command {
-	req := protocol.NewRequest(protocol.RequestPopMessage)
-	protocol.EncodeExt(req, protocol.PopMessageHeader{
+func popRequest(group, topic string, invisible, poll time.Duration, more ...string) *codec.Command {
+	req := codec.NewRequest(codec.RequestPopMessage)
+	codec.EncodeExt(req, codec.PopMessageHeader{
 		ConsumerGroup: group, Topic: topic, QueueID: -1, MaxMsgNums: 32, InvisibleTime: invisible.Milliseconds(), PollTime: poll.Milliseconds(), InitMode: 1,
 	})
 	for _, kv := range more {
@@ -37,14 +38,14 @@ func popRequest(group, topic string, invisible, poll time.Duration, more ...stri
 }
 
 // pop pops, and returns the messages with the receipts that clients make.
-func (p *peer) pop(req *protocol.Command) (all []popped) {
+func (p *peer) pop(req *codec.Command) (all []popped) {
 	resp := p.call(req)
 	if resp.Code == int32(protocol.ResponsePollingTimeout) {
 		return nil
 	}
 	require.Equal(p.tb, protocol.ResponseSuccess, protocol.ResponseCode(resp.Code), string(resp.Remark))
-	var h protocol.PopMessageResponse
-	require.NoError(p.tb, protocol.DecodeExt(resp, &h))
+	var h codec.PopMessageResponse
+	require.NoError(p.tb, codec.DecodeExt(resp, &h))
 	starts := map[string]string{}
 	for _, s := range strings.Split(h.StartOffsetInfo, ";") {
 		f := strings.Fields(s)
@@ -59,14 +60,14 @@ func (p *peer) pop(req *protocol.Command) (all []popped) {
 }
 
 func (p *peer) ack(group, topic string, m popped) protocol.ResponseCode {
-	req := protocol.NewRequest(protocol.RequestAckMessage)
-	protocol.EncodeExt(req, protocol.AckMessageHeader{ConsumerGroup: group, Topic: topic, QueueID: m.queue, Offset: m.offset, ExtraInfo: m.receipt})
+	req := codec.NewRequest(codec.RequestAckMessage)
+	codec.EncodeExt(req, codec.AckMessageHeader{ConsumerGroup: group, Topic: topic, QueueID: m.queue, Offset: m.offset, ExtraInfo: m.receipt})
 	return protocol.ResponseCode(p.call(req).Code)
 }
 
 func (p *peer) hide(group, topic string, m popped, invisible time.Duration) protocol.ResponseCode {
-	req := protocol.NewRequest(protocol.RequestChangeMessageInvisibleTime)
-	protocol.EncodeExt(req, protocol.ChangeInvisibleTimeHeader{ConsumerGroup: group, Topic: topic, QueueID: m.queue, Offset: m.offset, ExtraInfo: m.receipt, InvisibleTime: invisible.Milliseconds()})
+	req := codec.NewRequest(codec.RequestChangeMessageInvisibleTime)
+	codec.EncodeExt(req, codec.ChangeInvisibleTimeHeader{ConsumerGroup: group, Topic: topic, QueueID: m.queue, Offset: m.offset, ExtraInfo: m.receipt, InvisibleTime: invisible.Milliseconds()})
 	return protocol.ResponseCode(p.call(req).Code)
 }
 
@@ -184,7 +185,7 @@ func TestPopHeldByClient(t *testing.T) {
 	p := connect(t, b)
 	p.send("t", 0, "x")
 	p.dispatched()
-	request := func(attempt string) *protocol.Command {
+	request := func(attempt string) *codec.Command {
 		return popRequest("g", "t", 0, 0, "holdFor=c1", "attemptId="+attempt)
 	}
 	client := connect(t, b)
@@ -286,19 +287,19 @@ func TestPopBesidePull(t *testing.T) {
 // once; and that it is told when some of them are no longer its own.
 func TestPopOthers(t *testing.T) {
 	b, p := startSmall(t)
-	notice := func(poll time.Duration) protocol.NotificationResponse {
-		req := protocol.NewRequest(protocol.RequestNotification)
-		protocol.EncodeExt(req, protocol.NotificationHeader{ConsumerGroup: "g", Topic: "t", QueueID: -1, PollTime: poll.Milliseconds(), ExpressionType: "TAG", Expression: "*"})
+	notice := func(poll time.Duration) codec.NotificationResponse {
+		req := codec.NewRequest(codec.RequestNotification)
+		codec.EncodeExt(req, codec.NotificationHeader{ConsumerGroup: "g", Topic: "t", QueueID: -1, PollTime: poll.Milliseconds(), ExpressionType: "TAG", Expression: "*"})
 		resp := connect(t, b).call(req)
-		var h protocol.NotificationResponse
-		require.NoError(t, protocol.DecodeExt(resp, &h))
+		var h codec.NotificationResponse
+		require.NoError(t, codec.DecodeExt(resp, &h))
 		return h
 	}
 	p.send("t", 0, "0")
 	p.dispatched()
 	require.True(t, notice(0).HasMsg)
-	look := protocol.NewRequest(protocol.RequestPeekMessage)
-	protocol.EncodeExt(look, protocol.PeekMessageHeader{ConsumerGroup: "g", Topic: "t", QueueID: -1, MaxMsgNums: 32})
+	look := codec.NewRequest(codec.RequestPeekMessage)
+	codec.EncodeExt(look, codec.PeekMessageHeader{ConsumerGroup: "g", Topic: "t", QueueID: -1, MaxMsgNums: 32})
 	for range 2 {
 		require.Len(t, p.pop(look.Clone()), 1)
 	}
@@ -308,10 +309,10 @@ func TestPopOthers(t *testing.T) {
 	require.Len(t, first, 1)
 	require.Empty(t, p.pop(look.Clone()))
 	require.False(t, notice(0).HasMsg)
-	told := make(chan protocol.NotificationResponse)
+	told := make(chan codec.NotificationResponse)
 	go func() { told <- notice(eventually) }()
-	info := protocol.NewRequest(protocol.RequestPollingInfo)
-	protocol.EncodeExt(info, protocol.PollingInfoHeader{ConsumerGroup: "g", Topic: "t", QueueID: -1})
+	info := codec.NewRequest(codec.RequestPollingInfo)
+	codec.EncodeExt(info, codec.PollingInfoHeader{ConsumerGroup: "g", Topic: "t", QueueID: -1})
 	require.Eventually(t, func() bool { return p.call(info.Clone()).GetString("pollingNum") == "1" }, eventually, time.Millisecond)
 	for i := range 9 {
 		p.send("t", 0, fmt.Sprint(i+1))
@@ -327,7 +328,7 @@ func TestPopOthers(t *testing.T) {
 	require.Len(t, second, 9)
 	taken, err := receive.Receipt(second[0].receipt)
 	require.NoError(t, err)
-	batch := protocol.NewRequest(protocol.RequestBatchAckMessage)
+	batch := codec.NewRequest(codec.RequestBatchAckMessage)
 	batch.Body = []byte(fmt.Sprintf(`{"brokerName":"broker-a","acks":[{"c":"g","t":"t","r":"0","so":1,"q":0,"rq":0,"pt":%d,"it":60000,"b":"/wE="}]}`, taken))
 	require.Equal(t, protocol.ResponseSuccess, protocol.ResponseCode(p.call(batch.Clone()).Code))
 	require.Equal(t, 1, b.receive.Pops.Table.Find(pop.Key{Group: "g", Topic: "t", ID: 0}).Open())
@@ -356,16 +357,16 @@ func TestRequestMode(t *testing.T) {
 	port := fmt.Sprint("listenPort=", ports(t))
 	b := startBroker(t, Options{Settings: settings(t, dir, port)})
 	p := connect(t, b)
-	ask := func(code protocol.RequestCode, body any) *protocol.Command {
-		req := protocol.NewRequest(code)
-		req.Body = protocol.EncodeBody(body)
+	ask := func(code codec.RequestCode, body any) *codec.Command {
+		req := codec.NewRequest(code)
+		req.Body = codec.EncodeBody(body)
 		return p.call(req)
 	}
-	assigned := func(client, strategy string) (all []protocol.QueueAssignment) {
-		resp := ask(protocol.RequestQueryAssignment, protocol.QueryAssignmentBody{Topic: "t", ConsumerGroup: "g", ClientID: client, StrategyName: strategy, MessageModel: protocol.Clustering})
+	assigned := func(client, strategy string) (all []codec.QueueAssignment) {
+		resp := ask(codec.RequestQueryAssignment, codec.QueryAssignmentBody{Topic: "t", ConsumerGroup: "g", ClientID: client, StrategyName: strategy, MessageModel: codec.Clustering})
 		require.Equal(t, int32(protocol.ResponseSuccess), resp.Code)
-		var r protocol.QueryAssignmentResponse
-		require.NoError(t, protocol.DecodeBody(resp.Body, &r))
+		var r codec.QueryAssignmentResponse
+		require.NoError(t, codec.DecodeBody(resp.Body, &r))
 		return r.Assignments
 	}
 	require.Empty(t, assigned("a", "AVG"), "there is no topic")
@@ -373,31 +374,31 @@ func TestRequestMode(t *testing.T) {
 	other := connect(t, b)
 	p.beat("a", "g", "t")
 	other.beat("b", "g", "t")
-	queue := func(id int32, mode string) protocol.QueueAssignment {
-		return protocol.QueueAssignment{Queue: protocol.MessageQueue{Topic: "t", BrokerName: "broker-a", QueueID: id}, Mode: mode}
+	queue := func(id int32, mode string) codec.QueueAssignment {
+		return codec.QueueAssignment{Queue: protocol.MessageQueue{Topic: "t", BrokerName: "broker-a", QueueID: id}, Mode: mode}
 	}
-	require.Equal(t, []protocol.QueueAssignment{queue(0, "PULL"), queue(1, "PULL"), queue(2, "PULL")}, assigned("a", "AVG"))
-	require.Equal(t, []protocol.QueueAssignment{queue(1, "PULL"), queue(3, "PULL")}, assigned("b", "AVG_BY_CIRCLE"))
+	require.Equal(t, []codec.QueueAssignment{queue(0, "PULL"), queue(1, "PULL"), queue(2, "PULL")}, assigned("a", "AVG"))
+	require.Equal(t, []codec.QueueAssignment{queue(1, "PULL"), queue(3, "PULL")}, assigned("b", "AVG_BY_CIRCLE"))
 
-	set := protocol.RequestMode{Topic: "t", ConsumerGroup: "g", Mode: protocol.ModePop, PopShareQueueNum: -1}
-	require.Equal(t, int32(protocol.ResponseSuccess), ask(protocol.RequestSetMessageRequestMode, set).Code)
-	require.Equal(t, []protocol.QueueAssignment{queue(-1, "POP")}, assigned("b", "AVG"))
+	set := codec.RequestMode{Topic: "t", ConsumerGroup: "g", Mode: codec.ModePop, PopShareQueueNum: -1}
+	require.Equal(t, int32(protocol.ResponseSuccess), ask(codec.RequestSetMessageRequestMode, set).Code)
+	require.Equal(t, []codec.QueueAssignment{queue(-1, "POP")}, assigned("b", "AVG"))
 
 	connect(t, b).beat("c", "g", "t")
 	set.PopShareQueueNum = 1
-	require.Equal(t, int32(protocol.ResponseSuccess), ask(protocol.RequestSetMessageRequestMode, set).Code)
-	require.Equal(t, []protocol.QueueAssignment{queue(0, "POP"), queue(1, "POP"), queue(2, "POP"), queue(3, "POP")}, assigned("a", "AVG"))
-	require.Equal(t, []protocol.QueueAssignment{queue(4, "POP"), queue(0, "POP"), queue(1, "POP")}, assigned("c", "AVG"))
+	require.Equal(t, int32(protocol.ResponseSuccess), ask(codec.RequestSetMessageRequestMode, set).Code)
+	require.Equal(t, []codec.QueueAssignment{queue(0, "POP"), queue(1, "POP"), queue(2, "POP"), queue(3, "POP")}, assigned("a", "AVG"))
+	require.Equal(t, []codec.QueueAssignment{queue(4, "POP"), queue(0, "POP"), queue(1, "POP")}, assigned("c", "AVG"))
 	set.PopShareQueueNum = 2
-	require.Equal(t, int32(protocol.ResponseSuccess), ask(protocol.RequestSetMessageRequestMode, set).Code)
-	require.Equal(t, []protocol.QueueAssignment{queue(-1, "POP")}, assigned("c", "AVG"), "all members share all queues")
-	for _, bad := range []protocol.RequestMode{{Topic: "t", ConsumerGroup: "g", Mode: "PUSH"}, {Topic: "%RETRY%g", ConsumerGroup: "g", Mode: "POP"}, {Topic: "t", ConsumerGroup: "none", Mode: "POP"}} {
-		require.NotEqual(t, int32(protocol.ResponseSuccess), ask(protocol.RequestSetMessageRequestMode, bad).Code)
+	require.Equal(t, int32(protocol.ResponseSuccess), ask(codec.RequestSetMessageRequestMode, set).Code)
+	require.Equal(t, []codec.QueueAssignment{queue(-1, "POP")}, assigned("c", "AVG"), "all members share all queues")
+	for _, bad := range []codec.RequestMode{{Topic: "t", ConsumerGroup: "g", Mode: "PUSH"}, {Topic: "%RETRY%g", ConsumerGroup: "g", Mode: "POP"}, {Topic: "t", ConsumerGroup: "none", Mode: "POP"}} {
+		require.NotEqual(t, int32(protocol.ResponseSuccess), ask(codec.RequestSetMessageRequestMode, bad).Code)
 	}
 	require.NoError(t, stopBroker(b))
 	b = startBroker(t, Options{Settings: settings(t, dir, port)})
 	p = connect(t, b)
-	require.Equal(t, []protocol.QueueAssignment{queue(-1, "POP")}, assigned("b", "AVG"))
+	require.Equal(t, []codec.QueueAssignment{queue(-1, "POP")}, assigned("b", "AVG"))
 }
 
 // Proves that a damaged message costs only itself, also while it waits to come again: those beside it come, and none comes in its place.

@@ -15,6 +15,7 @@ import (
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/broker/core/tables"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -57,8 +58,8 @@ func (p *peer) deadLetters() []string {
 }
 
 func (p *peer) giveUp(m popped) protocol.ResponseCode {
-	req := protocol.NewRequest(protocol.RequestAckMessage)
-	protocol.EncodeExt(req, protocol.AckMessageHeader{
+	req := codec.NewRequest(codec.RequestAckMessage)
+	codec.EncodeExt(req, codec.AckMessageHeader{
 		ConsumerGroup: "g", Topic: "t", QueueID: m.queue, Offset: m.offset, ExtraInfo: m.receipt, DeadLetter: true,
 	})
 	return protocol.ResponseCode(p.call(req).Code)
@@ -147,8 +148,8 @@ func TestRepeatedPopRequests(t *testing.T) {
 	require.Equal(t, protocol.ResponseSuccess, p.giveUp(got[1]), "the receipt of an earlier delivery")
 	require.Equal(t, []string{"0"}, p.deadLetters())
 	for range 2 {
-		req := protocol.NewRequest(protocol.RequestChangeMessageInvisibleTime)
-		protocol.EncodeExt(req, protocol.ChangeInvisibleTimeHeader{
+		req := codec.NewRequest(codec.RequestChangeMessageInvisibleTime)
+		codec.EncodeExt(req, codec.ChangeInvisibleTimeHeader{
 			ConsumerGroup: "g", Topic: "t", Offset: second.offset, ExtraInfo: second.receipt, Suspend: true,
 		})
 		p.require(p.call(req), protocol.ResponseSuccess)

@@ -7,12 +7,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
 // request makes a request; fields are name and value by turns.
-func request(code protocol.RequestCode, fields ...string) *protocol.Command {
-	req := protocol.NewRequest(code)
+func request(code codec.RequestCode, fields ...string) *codec.Command {
+	req := codec.NewRequest(code)
 	for i := 0; i < len(fields); i += 2 {
 		req.Add(fields[i], fields[i+1])
 	}
@@ -20,29 +21,29 @@ func request(code protocol.RequestCode, fields ...string) *protocol.Command {
 }
 
 // withBody gives a request a body.
-func withBody(req *protocol.Command, v any) *protocol.Command {
+func withBody(req *codec.Command, v any) *codec.Command {
 	switch v := v.(type) {
 	case string:
 		req.Body = []byte(v)
 	default:
-		req.Body = protocol.EncodeBody(v)
+		req.Body = codec.EncodeBody(v)
 	}
 	return req
 }
 
 // ask sends a request that must succeed and decodes the body of the answer into v, unless that is nil.
-func (p *peer) ask(req *protocol.Command, v any) *protocol.Command {
+func (p *peer) ask(req *codec.Command, v any) *codec.Command {
 	p.tb.Helper()
 	resp := p.call(req)
 	p.require(resp, protocol.ResponseSuccess)
 	if v != nil {
-		require.NoError(p.tb, protocol.DecodeBody(resp.Body, v))
+		require.NoError(p.tb, codec.DecodeBody(resp.Body, v))
 	}
 	return resp
 }
 
 // refused sends a request that must fail, and returns the remark.
-func (p *peer) refused(req *protocol.Command, code protocol.ResponseCode) string {
+func (p *peer) refused(req *codec.Command, code protocol.ResponseCode) string {
 	p.tb.Helper()
 	return p.require(p.call(req), code)
 }
@@ -50,15 +51,15 @@ func (p *peer) refused(req *protocol.Command, code protocol.ResponseCode) string
 // beat sends the heartbeat of a push consumer.
 func (p *peer) beat(client, group string, topics ...string) {
 	p.tb.Helper()
-	d := protocol.HeartbeatData{ClientID: client, ProducerDataSet: []protocol.ProducerData{{GroupName: "PG"}}}
+	d := codec.HeartbeatData{ClientID: client, ProducerDataSet: []codec.ProducerData{{GroupName: "PG"}}}
 	if group != "" {
-		c := protocol.ConsumerData{GroupName: group, ConsumeType: protocol.ConsumePassively, MessageModel: protocol.Clustering, ConsumeFromWhere: protocol.ConsumeFromLastOffset}
+		c := codec.ConsumerData{GroupName: group, ConsumeType: codec.ConsumePassively, MessageModel: codec.Clustering, ConsumeFromWhere: codec.ConsumeFromLastOffset}
 		for _, topic := range topics {
 			c.SubscriptionDataSet = append(c.SubscriptionDataSet, protocol.SubscriptionData{Topic: topic, SubString: "*", ExpressionType: protocol.ExpressionTag})
 		}
-		d.ConsumerDataSet = []protocol.ConsumerData{c}
+		d.ConsumerDataSet = []codec.ConsumerData{c}
 	}
-	resp := p.ask(withBody(request(protocol.RequestHeartBeat), d), nil)
+	resp := p.ask(withBody(request(codec.RequestHeartBeat), d), nil)
 	require.Equal(p.tb, "true", resp.GetString("IS_SUPPORT_HEART_BEAT_V2"))
 	require.Equal(p.tb, "true", resp.GetString("IS_SUB_CHANGE"))
 }
@@ -68,7 +69,7 @@ func (p *peer) beat(client, group string, topics ...string) {
 func TestEmptyRequests(t *testing.T) {
 	p := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir())}))
 	served := 0
-	p.b.mux.Routes.Each(func(code protocol.RequestCode, r *rpc.Route) {
+	p.b.mux.Routes.Each(func(code codec.RequestCode, r *rpc.Route) {
 		if r.Process == nil {
 			return
 		}
@@ -90,20 +91,20 @@ func TestHeartbeat(t *testing.T) {
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir())})
 	p, q := connect(t, b), connect(t, b)
 	p.beat("p", "G", "T")
-	var ids protocol.GetConsumerListResponseBody
-	p.ask(request(protocol.RequestGetConsumerListByGroup, "consumerGroup", "G"), &ids)
+	var ids codec.GetConsumerListResponseBody
+	p.ask(request(codec.RequestGetConsumerListByGroup, "consumerGroup", "G"), &ids)
 	require.Equal(t, []string{"p"}, ids.ConsumerIDList)
 	require.NotNil(t, b.Topics.Get("%RETRY%G"))
 	require.NotNil(t, b.Groups.Get("G"))
 	q.beat("q", "G", "T")
-	p.ask(request(protocol.RequestGetConsumerListByGroup, "consumerGroup", "G"), &ids)
+	p.ask(request(codec.RequestGetConsumerListByGroup, "consumerGroup", "G"), &ids)
 	require.Equal(t, []string{"p", "q"}, ids.ConsumerIDList)
-	q.ask(request(protocol.RequestUnregisterClient, "clientID", "q", "consumerGroup", "G", "producerGroup", "PG"), nil)
-	p.ask(request(protocol.RequestGetConsumerListByGroup, "consumerGroup", "G"), &ids)
+	q.ask(request(codec.RequestUnregisterClient, "clientID", "q", "consumerGroup", "G", "producerGroup", "PG"), nil)
+	p.ask(request(codec.RequestGetConsumerListByGroup, "consumerGroup", "G"), &ids)
 	require.Equal(t, []string{"p"}, ids.ConsumerIDList)
 	require.NoError(t, p.conn.Close())
 	require.Eventually(t, func() bool { return b.Consumers.Find("G") == nil && len(b.Producers.Groups()) == 0 }, eventually, tick)
-	require.Contains(t, q.refused(request(protocol.RequestGetConsumerListByGroup, "consumerGroup", "G"), protocol.ResponseSystemError), "no consumer for this group")
+	require.Contains(t, q.refused(request(codec.RequestGetConsumerListByGroup, "consumerGroup", "G"), protocol.ResponseSystemError), "no consumer for this group")
 }
 
 const (

@@ -10,14 +10,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/broker/core/names"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
 // beatFrom is a heartbeat of a group that begins somewhere, and consumes in some model.
 func (p *peer) beatFrom(group, from, model string) {
 	p.tb.Helper()
-	p.ask(withBody(request(protocol.RequestHeartBeat), protocol.HeartbeatData{ClientID: "member-of-" + group, ConsumerDataSet: []protocol.ConsumerData{{
-		GroupName: group, ConsumeType: protocol.ConsumePassively, MessageModel: model, ConsumeFromWhere: from,
+	p.ask(withBody(request(codec.RequestHeartBeat), codec.HeartbeatData{ClientID: "member-of-" + group, ConsumerDataSet: []codec.ConsumerData{{
+		GroupName: group, ConsumeType: codec.ConsumePassively, MessageModel: model, ConsumeFromWhere: from,
 		SubscriptionDataSet: []protocol.SubscriptionData{{Topic: "T", SubString: "*", ExpressionType: protocol.ExpressionTag}},
 	}}}), nil)
 }
@@ -34,14 +35,14 @@ func TestProgressBeforeFirstCommit(t *testing.T) {
 		gone        bool  // the member has gone again
 		lag         int
 	}{
-		{"a new queue is read from its first message", protocol.ConsumeFromLastOffset, protocol.Clustering, false, 0, false, 10},
-		{"also before the first pull", protocol.ConsumeFromLastOffset, protocol.Clustering, false, -1, false, 10},
-		{"from the first message of an old queue", protocol.ConsumeFromFirstOffset, protocol.Clustering, true, -1, false, 10},
-		{"from the end of an old queue", protocol.ConsumeFromLastOffset, protocol.Clustering, true, -1, false, 0},
-		{"from where it was when the member began", protocol.ConsumeFromLastOffset, protocol.Clustering, true, 7, false, 3},
-		{"half an hour ago there was none", protocol.ConsumeFromTimestamp, protocol.Clustering, true, -1, false, 10},
-		{"the member hangs and is ended", protocol.ConsumeFromLastOffset, protocol.Clustering, true, 7, true, 3},
-		{"members that keep their offsets themselves", protocol.ConsumeFromFirstOffset, protocol.Broadcasting, false, 0, false, 0},
+		{"a new queue is read from its first message", codec.ConsumeFromLastOffset, codec.Clustering, false, 0, false, 10},
+		{"also before the first pull", codec.ConsumeFromLastOffset, codec.Clustering, false, -1, false, 10},
+		{"from the first message of an old queue", codec.ConsumeFromFirstOffset, codec.Clustering, true, -1, false, 10},
+		{"from the end of an old queue", codec.ConsumeFromLastOffset, codec.Clustering, true, -1, false, 0},
+		{"from where it was when the member began", codec.ConsumeFromLastOffset, codec.Clustering, true, 7, false, 3},
+		{"half an hour ago there was none", codec.ConsumeFromTimestamp, codec.Clustering, true, -1, false, 10},
+		{"the member hangs and is ended", codec.ConsumeFromLastOffset, codec.Clustering, true, 7, true, 3},
+		{"members that keep their offsets themselves", codec.ConsumeFromFirstOffset, codec.Broadcasting, false, 0, false, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var keys []string
@@ -59,21 +60,21 @@ func TestProgressBeforeFirstCommit(t *testing.T) {
 				require.NotEmpty(t, parsePulled(t, p.call(ownPull("G", "T", c.pulled))).records)
 			}
 			if c.gone {
-				p.ask(request(protocol.RequestUnregisterClient, "clientID", "member-of-G", "consumerGroup", "G"), nil)
+				p.ask(request(codec.RequestUnregisterClient, "clientID", "member-of-G", "consumerGroup", "G"), nil)
 				require.Nil(t, b.Consumers.Find("G"))
 			}
 
 			var stats protocol.ConsumeStats
-			p.ask(request(protocol.RequestGetConsumeStats, "consumerGroup", "G"), &stats)
+			p.ask(request(codec.RequestGetConsumeStats, "consumerGroup", "G"), &stats)
 			behind := 0
 			for _, w := range stats.OffsetTable {
 				behind += int(w.BrokerOffset - w.ConsumerOffset)
 			}
 			require.Equal(t, c.lag, behind, "consumerProgress")
-			var all protocol.ConsumeStatsList
-			p.ask(request(protocol.RequestGetBrokerConsumeStats, "isOrder", "false"), &all)
+			var all codec.ConsumeStatsList
+			p.ask(request(codec.RequestGetBrokerConsumeStats, "isOrder", "false"), &all)
 			require.EqualValues(t, c.lag, all.TotalDiff, "brokerConsumeStats")
-			if c.model == protocol.Broadcasting {
+			if c.model == codec.Broadcasting {
 				require.NotContains(t, scraped(b), `rocketmq_consumer_lag_messages{cluster="DefaultCluster",consumer_group="G"`)
 				return
 			}
@@ -81,7 +82,7 @@ func TestProgressBeforeFirstCommit(t *testing.T) {
 			if c.lag > 0 {
 				require.Regexp(t, `(?m)^rocketmq_consumer_lag_latency\{.*consumer_group="G".*topic="T"\} [1-9]`, scraped(b))
 			}
-			p.refused(request(protocol.RequestQueryConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "setZeroIfNotFound", "false"),
+			p.refused(request(codec.RequestQueryConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "setZeroIfNotFound", "false"),
 				protocol.ResponseQueryNotFound)
 		})
 	}
@@ -99,8 +100,8 @@ func TestProgressOfSomeQueues(t *testing.T) {
 	p.pull(names.ToolsGroup, "T", 0, 0, "*", 0)
 	require.EqualValues(t, 5, b.Stats.Transferred.Load(), "who looks with mqadmin consumes nothing")
 	require.NotRegexp(t, `rocketmq_consumer_lag_messages\{.*consumer_group="tool"`, scraped(b))
-	p.beatFrom("G", protocol.ConsumeFromLastOffset, protocol.Clustering)
-	p.ask(request(protocol.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "1", "commitOffset", "4"), nil)
+	p.beatFrom("G", codec.ConsumeFromLastOffset, codec.Clustering)
+	p.ask(request(codec.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "1", "commitOffset", "4"), nil)
 	require.Regexp(t, `(?m)^rocketmq_consumer_lag_messages\{.*consumer_group="G".*topic="T"\} 6$`, scraped(b))
 
 	long := p.pull(strings.Repeat("g", 121), "T", 0, 0, "*", 0)
@@ -118,11 +119,11 @@ func TestDeadLettersAreCountedFromZero(t *testing.T) {
 	p.ask(topicRequest("T"), nil)
 	p.beat("c", "G", "T")
 	require.Regexp(t, zero, scraped(b))
-	p.ask(request(protocol.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "0"), nil)
+	p.ask(request(codec.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "0"), nil)
 	p.send("T", 0, "bad")
 	p.dispatched()
 	r := p.pull("G", "T", 0, 0, "*", 0).records[0]
-	p.ask(request(protocol.RequestConsumerSendMsgBack, "offset", fmt.Sprint(r.PhysicalOffset), "group", "G", "delayLevel", "-1"), nil)
+	p.ask(request(codec.RequestConsumerSendMsgBack, "offset", fmt.Sprint(r.PhysicalOffset), "group", "G", "delayLevel", "-1"), nil)
 	require.Regexp(t, strings.Replace(zero, "} 0", "} 1", 1), scraped(b))
 	require.NoError(t, stopBroker(b))
 	require.NoError(t, os.Remove(filepath.Join(dir, "config", "consumersOnline.json"))) // the member does not come back

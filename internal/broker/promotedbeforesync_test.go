@@ -12,6 +12,7 @@ import (
 	"rmq/internal/base/vfs"
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -38,11 +39,11 @@ func TestPromotedBeforeSync(t *testing.T) {
 	require.Equal(t, "timed", string(m.await("T", 1, 0).Body))
 	require.Eventually(t, func() bool { return slave.store.Stats().Written == master.store.Max() }, eventually, time.Millisecond)
 	require.NoError(t, stopBroker(master))
-	first := s.ask(request(protocol.RequestPromoteReplica, "prepare", "true"), nil)
+	first := s.ask(request(codec.RequestPromoteReplica, "prepare", "true"), nil)
 	clock, err := strconv.ParseInt(first.GetString("clock"), 10, 64)
 	require.NoError(t, err)
-	promote := func(deadline int64) *protocol.Command {
-		return request(protocol.RequestPromoteReplica, "acceptLoss", "true", "replaces", first.GetString("epoch"), "deadline", fmt.Sprint(deadline))
+	promote := func(deadline int64) *codec.Command {
+		return request(codec.RequestPromoteReplica, "acceptLoss", "true", "replaces", first.GetString("epoch"), "deadline", fmt.Sprint(deadline))
 	}
 	require.Contains(t, s.refused(promote(clock+500), protocol.ResponseSystemError), "not promoted")
 	gate.Open()

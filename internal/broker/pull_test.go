@@ -14,13 +14,14 @@ import (
 	"rmq/internal/broker/brokertest"
 	"rmq/internal/broker/core/clients"
 	"rmq/internal/broker/core/pull"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
 
 // start sends a pull and hands its answer over when it comes.
-func (p *peer) start(req *protocol.Command) <-chan pulled {
+func (p *peer) start(req *codec.Command) <-chan pulled {
 	p.tb.Helper()
 	out := make(chan pulled, 1)
 	require.NoError(p.tb, p.conn.Start(&remoting.Call{Request: req, Timeout: time.Minute, Done: func(c *remoting.Call) {
@@ -100,15 +101,15 @@ func TestPullChecks(t *testing.T) {
 		}
 		b.Consumers.Register(clients.ClientChannel{Conn: conn, ClientID: "c"}, h)
 	}
-	member("on", protocol.Clustering, protocol.ExpressionTag, "T")
-	member("broadcast", protocol.Broadcasting, protocol.ExpressionTag, "T")
+	member("on", codec.Clustering, protocol.ExpressionTag, "T")
+	member("broadcast", codec.Broadcasting, protocol.ExpressionTag, "T")
 	group("sql", func(*protocol.SubscriptionGroupConfig) {})
-	member("sql", protocol.Clustering, "SQL92", "T")
+	member("sql", codec.Clustering, "SQL92", "T")
 	group("forbidden", func(*protocol.SubscriptionGroupConfig) {})
-	member("forbidden", protocol.Clustering, protocol.ExpressionTag)
+	member("forbidden", codec.Clustering, protocol.ExpressionTag)
 	require.NoError(t, b.Groups.SetForbidden("forbidden", "T", true))
 	group("otherTopic", func(*protocol.SubscriptionGroupConfig) {})
-	member("otherTopic", protocol.Clustering, protocol.ExpressionTag)
+	member("otherTopic", codec.Clustering, protocol.ExpressionTag)
 
 	for name, c := range map[string]struct {
 		group, topic string
@@ -188,7 +189,7 @@ func TestLongPollWakes(t *testing.T) {
 // A pull by SQL92 gets what its expression takes, in parts where much is passed over, and is held until such a message arrives.
 func TestPullSQL(t *testing.T) {
 	_, p := startSmall(t, "maxFilterMessageSize=200")
-	sql := func(offset int64, expression string, suspend time.Duration) *protocol.Command {
+	sql := func(offset int64, expression string, suspend time.Duration) *codec.Command {
 		return with(pullRequest("G", "T", 0, offset, expression, suspend), "expressionType", "SQL92")
 	}
 	var want []string

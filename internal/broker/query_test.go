@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/broker/brokertest"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Proves that a search by key between two times gives the messages of that time, to the millisecond: others of the same second do
@@ -36,7 +36,7 @@ func TestQueryByKeyIsExact(t *testing.T) {
 		{0, at[11], 3, []string{"9", "10", "11"}},
 		{at[4] + 1, at[5] - 1, 32, nil},
 	} {
-		resp := p.call(request(protocol.RequestQueryMessage, "topic", "T", "key", "Aa", "maxNum", strconv.Itoa(c.most),
+		resp := p.call(request(codec.RequestQueryMessage, "topic", "T", "key", "Aa", "maxNum", strconv.Itoa(c.most),
 			"beginTimestamp", strconv.FormatInt(c.from, 10), "endTimestamp", strconv.FormatInt(c.to, 10)))
 		var got []string
 		for _, r := range parseRecords(t, resp.Body) {

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/server/quota"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -20,8 +21,8 @@ func (p *peer) setTopic(name, attributes string) {
 	p.ask(topicRequest(name, "attributes", attributes), nil)
 }
 
-func (p *peer) quotaUsage() (all []protocol.QuotaUsage) {
-	p.ask(request(protocol.RequestGetQuotaUsage), &all)
+func (p *peer) quotaUsage() (all []codec.QuotaUsage) {
+	p.ask(request(codec.RequestGetQuotaUsage), &all)
 	return all
 }
 
@@ -44,7 +45,7 @@ func TestSendQuota(t *testing.T) {
 	p.sendInDebt(1)
 	p.send("Other", 0, "free")
 
-	for _, req := range []*protocol.Command{
+	for _, req := range []*codec.Command{
 		sendRequest("T", 0, "plain"),
 		sendRequest("T", 0, "delayed", "DELAY", "1"),
 		sendRequest("%RETRY%G", 0, "as a retry", "RETRY_TOPIC", "T"),
@@ -55,7 +56,7 @@ func TestSendQuota(t *testing.T) {
 	usage := p.quotaUsage()
 	require.Len(t, usage, 1)
 	usage[0].DelayedMillis = 0
-	require.Equal(t, protocol.QuotaUsage{Owner: "topic", Name: "T", Action: "send", Bytes: 1024, Rejected: 4, Limiting: true}, usage[0])
+	require.Equal(t, codec.QuotaUsage{Owner: "topic", Name: "T", Action: "send", Bytes: 1024, Rejected: 4, Limiting: true}, usage[0])
 	require.Regexp(t, `\nrmq_quota_rejected_total{[^}]*name="T"[^}]*} 4`, scraped(b))
 
 	p.setTopic("T", "-quota.send.bytes,+quota.send.messages=1")
@@ -77,14 +78,14 @@ func TestReceiveQuota(t *testing.T) {
 		p.send("T", 0, hugeDebt[:100<<10])
 	}
 	p.indexed()
-	for group, next := range map[string]func(offset int64, poll time.Duration) *protocol.Command{
-		"pulling": func(offset int64, poll time.Duration) *protocol.Command {
+	for group, next := range map[string]func(offset int64, poll time.Duration) *codec.Command{
+		"pulling": func(offset int64, poll time.Duration) *codec.Command {
 			return pullRequest("pulling", "T", 0, offset, "*", poll)
 		},
-		"popping": func(_ int64, poll time.Duration) *protocol.Command {
+		"popping": func(_ int64, poll time.Duration) *codec.Command {
 			return popRequest("popping", "T", time.Hour, poll, "initMode=0")
 		},
-		m.group: func(_ int64, poll time.Duration) *protocol.Command { return m.popRequest(poll) },
+		m.group: func(_ int64, poll time.Duration) *codec.Command { return m.popRequest(poll) },
 	} {
 		p.require(p.setGroup(group, "+quota.receive.bytes", "100"), protocol.ResponseSuccess)
 		require.Len(t, parseRecords(t, p.ask(next(0, time.Minute), nil).Body), 1, group)
@@ -128,33 +129,33 @@ func TestUserQuota(t *testing.T) {
 	lead, follow := startMember(t, h, 0, keys...), startMember(t, h, 1, keys...)
 	h.electMember(t, lead, 0, follow)
 	root := connectAs(t, lead, "root", "r")
-	root.ask(withBody(request(protocol.RequestAuthCreateUser, "username", "alice"),
-		protocol.UserInfo{Password: "a", Attributes: "+quota.send.bytes=1KiB"}), nil)
+	root.ask(withBody(request(codec.RequestAuthCreateUser, "username", "alice"),
+		codec.UserInfo{Password: "a", Attributes: "+quota.send.bytes=1KiB"}), nil)
 	require.Eventually(t, func() bool { return follow.Users.Table().Attributes("alice") != nil }, eventually, tick)
-	var alice protocol.UserInfo
-	root.ask(request(protocol.RequestAuthGetUser, "username", "alice"), &alice)
+	var alice codec.UserInfo
+	root.ask(request(codec.RequestAuthGetUser, "username", "alice"), &alice)
 	require.Equal(t, "+quota.send.bytes=1KiB", alice.Attributes)
 
 	connectAs(t, follow, "alice", "a").send("T", 0, hugeDebt)
 	connectAs(t, lead, "alice", "a").sendInDebt(1)
 	for i, b := range []*Broker{lead, follow} {
-		req := with(sendRequest("T"+strconv.Itoa(i), 0, "x"), protocol.ExtForwardedUser, "root")
+		req := with(sendRequest("T"+strconv.Itoa(i), 0, "x"), codec.ExtForwardedUser, "root")
 		require.Contains(t, connectAs(t, b, "alice", "a").refused(req, protocol.ResponseFlowControl), "the user alice")
-		connectAs(t, b, "root", "r").ask(with(sendRequest("T", 0, "x"), protocol.ExtForwardedUser, "alice"), nil)
+		connectAs(t, b, "root", "r").ask(with(sendRequest("T", 0, "x"), codec.ExtForwardedUser, "alice"), nil)
 	}
-	root.ask(withBody(request(protocol.RequestAuthUpdateUser, "username", "alice"), protocol.UserInfo{Attributes: "-quota.send.bytes"}), nil)
+	root.ask(withBody(request(codec.RequestAuthUpdateUser, "username", "alice"), codec.UserInfo{Attributes: "-quota.send.bytes"}), nil)
 	connectAs(t, follow, "alice", "a").send("T", 0, "free")
 }
 
 // Proves that a wrong quota is rejected with its fix, for each kind of owner.
 func TestWrongQuotas(t *testing.T) {
 	_, p := startSmall(t)
-	user := protocol.UserInfo{Password: "a", Attributes: "+quota.receive.bytes=much"}
-	for says, resp := range map[string]*protocol.Command{
+	user := codec.UserInfo{Password: "a", Attributes: "+quota.receive.bytes=much"}
+	for says, resp := range map[string]*codec.Command{
 		`quota.send.messages: "0" is not a rate`: p.call(topicRequest("T", "attributes", "+quota.send.messages=0")),
 		"a topic has no such quota":              p.call(topicRequest("T", "attributes", "+quota.receive.messages=5")),
 		"use quota.receive.messages or":          p.setGroup("G", "+quota.recieve.messages", "5"),
-		"use bytes a second from 1":              p.call(withBody(request(protocol.RequestAuthCreateUser, "username", "alice"), user)),
+		"use bytes a second from 1":              p.call(withBody(request(codec.RequestAuthCreateUser, "username", "alice"), user)),
 	} {
 		require.NotZero(t, resp.Code, says)
 		require.Contains(t, string(resp.Remark), says)

@@ -19,6 +19,7 @@ import (
 	"rmq/internal/broker/core/env"
 	"rmq/internal/broker/core/register"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -31,32 +32,32 @@ type fakeNamesrv struct {
 	mu      sync.Mutex
 	server  *remoting.Server
 	topics  map[string]*protocol.TopicConfig
-	header  protocol.RegisterBrokerHeader
+	header  codec.RegisterBrokerHeader
 	version protocol.DataVersion
 	full    int // registrations with more than one topic
 	gone    bool
 	beats   int
 	orders  string
 	others  map[int64]string // that have the name broker-a
-	master  protocol.RegisterBrokerResponse
+	master  codec.RegisterBrokerResponse
 }
 
 func (n *fakeNamesrv) Opened(*remoting.Conn)        {}
 func (n *fakeNamesrv) Drained(*remoting.Conn)       {}
 func (n *fakeNamesrv) Closed(*remoting.Conn, error) {}
-func (n *fakeNamesrv) Serve(c *remoting.Conn, req *protocol.Command) {
+func (n *fakeNamesrv) Serve(c *remoting.Conn, req *codec.Command) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	resp := protocol.NewResponse(req, protocol.ResponseSuccess, "")
-	switch protocol.RequestCode(req.Code) {
-	case protocol.RequestRegisterBroker:
-		if err := protocol.DecodeExt(req, &n.header); err != nil || n.header.BodyCRC32 != protocol.BodyCRC(req.Body) {
-			resp = protocol.NewResponse(req, protocol.ResponseSystemError, "crc32 not match")
+	resp := codec.NewResponse(req, protocol.ResponseSuccess, "")
+	switch codec.RequestCode(req.Code) {
+	case codec.RequestRegisterBroker:
+		if err := codec.DecodeExt(req, &n.header); err != nil || n.header.BodyCRC32 != codec.BodyCRC(req.Body) {
+			resp = codec.NewResponse(req, protocol.ResponseSystemError, "crc32 not match")
 			break
 		}
-		body, err := protocol.DecodeRegisterBroker(req.Body, req.Version, n.header.Compressed)
+		body, err := codec.DecodeRegisterBroker(req.Body, req.Version, n.header.Compressed)
 		if err != nil {
-			resp = protocol.NewResponse(req, protocol.ResponseSystemError, err.Error())
+			resp = codec.NewResponse(req, protocol.ResponseSystemError, err.Error())
 			break
 		}
 		n.version = body.TopicConfigSerializeWrapper.DataVersion
@@ -65,12 +66,12 @@ func (n *fakeNamesrv) Serve(c *remoting.Conn, req *protocol.Command) {
 		}
 		maps.Copy(n.topics, body.TopicConfigSerializeWrapper.TopicConfigTable)
 		resp.Body = []byte(n.orders)
-		protocol.EncodeExt(resp, &n.master)
-	case protocol.RequestGetBrokerClusterInfo:
-		resp.Body = protocol.EncodeBody(protocol.ClusterInfo{BrokerAddrTable: map[string]protocol.BrokerData{"broker-a": {BrokerName: "broker-a", BrokerAddrs: n.others}}})
-	case protocol.RequestBrokerHeartbeat:
+		codec.EncodeExt(resp, &n.master)
+	case codec.RequestGetBrokerClusterInfo:
+		resp.Body = codec.EncodeBody(protocol.ClusterInfo{BrokerAddrTable: map[string]protocol.BrokerData{"broker-a": {BrokerName: "broker-a", BrokerAddrs: n.others}}})
+	case codec.RequestBrokerHeartbeat:
 		n.beats++
-	case protocol.RequestUnregisterBroker:
+	case codec.RequestUnregisterBroker:
 		n.gone = true
 	}
 	c.Reply(req, resp)
@@ -120,7 +121,7 @@ func (n *fakeNamesrv) knows(topic string) bool {
 func (n *fakeNamesrv) name(client string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.master = protocol.RegisterBrokerResponse{HAServerAddr: "127.0.0.1:1", MasterAddr: client}
+	n.master = codec.RegisterBrokerResponse{HAServerAddr: "127.0.0.1:1", MasterAddr: client}
 }
 
 func (n *fakeNamesrv) await(topic string) {
@@ -162,7 +163,7 @@ func TestRegister(t *testing.T) {
 	first.mu.Lock()
 	header := first.header
 	first.mu.Unlock()
-	require.Equal(t, protocol.RegisterBrokerHeader{
+	require.Equal(t, codec.RegisterBrokerHeader{
 		BrokerName: "broker-a", BrokerAddr: b.env.Advertised(), ClusterName: "DefaultCluster", HAServerAddr: "127.0.0.1:12345",
 		BodyCRC32: header.BodyCRC32, EnableActingMaster: new(bool),
 	}, header)
@@ -211,8 +212,8 @@ func TestOrderTablesDiffer(t *testing.T) {
 	require.True(t, b.Topics.Get("%RETRY%G").Order)
 	for range 3 { // every answer is applied again
 		for table := range strings.SplitSeq(first.orders+" "+second.orders, " ") {
-			var kv protocol.KVTable
-			require.NoError(t, protocol.DecodeBody([]byte(table), &kv))
+			var kv codec.KVTable
+			require.NoError(t, codec.DecodeBody([]byte(table), &kv))
 			before := b.Topics.DataVersion()
 			b.meta.ApplyOrder(t.Context(), kv.Table)
 			p.beat("c", "G", "W")
@@ -304,11 +305,11 @@ type versions struct {
 }
 
 // Serve implements remoting.Handler.
-func (v *versions) Serve(c *remoting.Conn, req *protocol.Command) {
-	if protocol.RequestCode(req.Code) != protocol.RequestQueryDataVersion {
+func (v *versions) Serve(c *remoting.Conn, req *codec.Command) {
+	if codec.RequestCode(req.Code) != codec.RequestQueryDataVersion {
 		return
 	}
-	resp := protocol.NewResponse(req, protocol.ResponseSuccess, "")
+	resp := codec.NewResponse(req, protocol.ResponseSuccess, "")
 	if changed := <-v.changed; changed != "" {
 		resp.Add("changed", changed)
 		c.Reply(req, resp)

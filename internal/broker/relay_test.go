@@ -19,6 +19,7 @@ import (
 	"rmq/internal/broker/brokertest"
 	"rmq/internal/broker/core/clients"
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -26,30 +27,30 @@ import (
 
 // consumerSide answers what a broker asks of a consumer, and remembers it.
 type consumerSide struct {
-	answer func(req, resp *protocol.Command)
+	answer func(req, resp *codec.Command)
 
 	mu   sync.Mutex
-	seen []*protocol.Command
+	seen []*codec.Command
 }
 
 func (s *consumerSide) Opened(*remoting.Conn)        {}
 func (s *consumerSide) Drained(*remoting.Conn)       {}
 func (s *consumerSide) Closed(*remoting.Conn, error) {}
 
-func (s *consumerSide) Serve(c *remoting.Conn, req *protocol.Command) {
+func (s *consumerSide) Serve(c *remoting.Conn, req *codec.Command) {
 	s.mu.Lock()
 	s.seen = append(s.seen, req.Clone())
 	s.mu.Unlock()
 	if s.answer == nil || req.IsOneway() {
 		return
 	}
-	resp := protocol.NewResponse(req, protocol.ResponseSuccess, "")
+	resp := codec.NewResponse(req, protocol.ResponseSuccess, "")
 	s.answer(req, resp)
 	c.Reply(req, resp)
 }
 
 // of are the requests of a code so far.
-func (s *consumerSide) of(code protocol.RequestCode) (out []*protocol.Command) {
+func (s *consumerSide) of(code codec.RequestCode) (out []*codec.Command) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, req := range s.seen {
@@ -63,29 +64,29 @@ func (s *consumerSide) of(code protocol.RequestCode) (out []*protocol.Command) {
 // What an administrator asks of a consumer reaches it unchanged, and so does the answer on its way back.
 func TestRelay(t *testing.T) {
 	b, admin := startSmall(t)
-	side := &consumerSide{answer: func(req, resp *protocol.Command) {
+	side := &consumerSide{answer: func(req, resp *codec.Command) {
 		resp.Respond(req, 7, "as it is")
 		resp.Add("extra", "1")
 		resp.Body = append([]byte("for "), req.GetString("clientId")...)
 	}}
 	p := dial(t, b, b.env.Conf().ListenPort, side)
 	p.beat("c1", "G", "T")
-	info := request(protocol.RequestGetConsumerRunningInfo, "consumerGroup", "G", "clientId", "c1", "jstackEnable", "true", "unknown", "kept",
+	info := request(codec.RequestGetConsumerRunningInfo, "consumerGroup", "G", "clientId", "c1", "jstackEnable", "true", "unknown", "kept",
 		"AccessKey", "root", "Signature", "c2lnbmVk", "SecurityToken", "t")
 	resp := admin.call(info)
 	require.Equal(t, []any{int32(7), "as it is", "1", "for c1"}, []any{resp.Code, string(resp.Remark), resp.GetString("extra"), string(resp.Body)})
-	asked := side.of(protocol.RequestGetConsumerRunningInfo)[0]
+	asked := side.of(codec.RequestGetConsumerRunningInfo)[0]
 	require.Equal(t, []string{"G", "c1", "true", "kept"},
 		[]string{asked.GetString("consumerGroup"), asked.GetString("clientId"), asked.GetString("jstackEnable"), asked.GetString("unknown")})
 	require.Len(t, asked.Ext, 4, "a consumer could make requests of its own with the signature of an administrator")
 	require.Equal(t, "The Consumer <G> <c2> not online", admin.refused(with(info, "clientId", "c2"), protocol.ResponseSystemError))
 
 	id := p.send("T", 0, "body", "KEYS", "k").GetString("msgId")
-	direct := request(protocol.RequestConsumeMessageDirectly, "consumerGroup", "G", "clientId", "c1", "msgId", id, "topic", "T")
+	direct := request(codec.RequestConsumeMessageDirectly, "consumerGroup", "G", "clientId", "c1", "msgId", id, "topic", "T")
 	admin.call(direct)
 	admin.call(with(direct, "clientId", "")) // any of them
-	require.Len(t, side.of(protocol.RequestConsumeMessageDirectly), 2)
-	asked = side.of(protocol.RequestConsumeMessageDirectly)[0]
+	require.Len(t, side.of(codec.RequestConsumeMessageDirectly), 2)
+	asked = side.of(codec.RequestConsumeMessageDirectly)[0]
 	require.Equal(t, []string{"broker-a", "0", "0"}, []string{asked.GetString("brokerName"), asked.GetString("topicSysFlag"), asked.GetString("groupSysFlag")})
 	var r message.Record
 	require.NoError(t, message.ParseRecord(asked.Body, &r))
@@ -100,12 +101,12 @@ func TestRelayFails(t *testing.T) {
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir())})
 	svc := b.admin
 	silent, gone := brokertest.NewConn(1), brokertest.NewConn(2)
-	silent.Answer = func(context.Context, *protocol.Command) (*protocol.Command, error) { return nil, remoting.ErrTimeout }
-	gone.Answer = func(context.Context, *protocol.Command) (*protocol.Command, error) {
+	silent.Answer = func(context.Context, *codec.Command) (*codec.Command, error) { return nil, remoting.ErrTimeout }
+	gone.Answer = func(context.Context, *codec.Command) (*codec.Command, error) {
 		return nil, errors.New("connection reset")
 	}
-	b.Consumers.Register(clients.ClientChannel{Conn: silent, ClientID: "silent", Version: protocol.Version}, &clients.ConsumerHeartbeat{Group: "G"})
-	b.Consumers.Register(clients.ClientChannel{Conn: gone, ClientID: "gone", Version: protocol.Version}, &clients.ConsumerHeartbeat{Group: "G"})
+	b.Consumers.Register(clients.ClientChannel{Conn: silent, ClientID: "silent", Version: codec.Version}, &clients.ConsumerHeartbeat{Group: "G"})
+	b.Consumers.Register(clients.ClientChannel{Conn: gone, ClientID: "gone", Version: codec.Version}, &clients.ConsumerHeartbeat{Group: "G"})
 	b.Consumers.Register(clients.ClientChannel{Conn: brokertest.NewConn(3), ClientID: "old", Version: 20}, &clients.ConsumerHeartbeat{Group: "G"})
 	for client, want := range map[string]struct {
 		code   protocol.ResponseCode
@@ -115,32 +116,32 @@ func TestRelayFails(t *testing.T) {
 		"gone":   {protocol.ResponseSystemError, "connection reset"},
 		"old":    {protocol.ResponseSystemError, "too low to finish, please upgrade it to V3_"},
 	} {
-		resp := rpc.Handle(svc.ConsumerRunningInfo)(nil, request(protocol.RequestGetConsumerRunningInfo, "consumerGroup", "G", "clientId", client))
+		resp := rpc.Handle(svc.ConsumerRunningInfo)(nil, request(codec.RequestGetConsumerRunningInfo, "consumerGroup", "G", "clientId", client))
 		require.EqualValues(t, want.code, resp.Code, client)
 		require.Contains(t, string(resp.Remark), want.remark)
 	}
-	resp := rpc.Handle(svc.ConsumerStatus)(nil, request(protocol.RequestInvokeBrokerToGetConsumerStatus, "topic", "T", "group", "G", "clientAddr", "old"))
+	resp := rpc.Handle(svc.ConsumerStatus)(nil, request(codec.RequestInvokeBrokerToGetConsumerStatus, "topic", "T", "group", "G", "clientAddr", "old"))
 	require.Contains(t, string(resp.Remark), "does not support this feature")
-	var status protocol.ConsumerStatusBody
-	resp = rpc.Handle(svc.ConsumerStatus)(nil, request(protocol.RequestInvokeBrokerToGetConsumerStatus, "topic", "T", "group", "G", "clientAddr", "gone"))
-	require.NoError(t, protocol.DecodeBody(resp.Body, &status))
+	var status codec.ConsumerStatusBody
+	resp = rpc.Handle(svc.ConsumerStatus)(nil, request(codec.RequestInvokeBrokerToGetConsumerStatus, "topic", "T", "group", "G", "clientAddr", "gone"))
+	require.NoError(t, codec.DecodeBody(resp.Body, &status))
 	require.Empty(t, status.ConsumerTable, "who does not answer is left out")
 }
 
 // The offsets that consumers have in memory are gathered from all of them.
 func TestConsumerStatus(t *testing.T) {
 	b, admin := startSmall(t)
-	ask := request(protocol.RequestInvokeBrokerToGetConsumerStatus, "topic", "T", "group", "G")
+	ask := request(codec.RequestInvokeBrokerToGetConsumerStatus, "topic", "T", "group", "G")
 	require.Equal(t, "No Any Consumer online in the consumer group: [G]", admin.refused(ask, protocol.ResponseSystemError))
 	for i := range 2 {
 		id := "c" + strconv.Itoa(i)
-		side := &consumerSide{answer: func(req, resp *protocol.Command) {
+		side := &consumerSide{answer: func(req, resp *codec.Command) {
 			require.Equal(t, []string{"T", "G"}, []string{req.GetString("topic"), req.GetString("group")})
 			resp.Body = []byte(`{"consumerTable":{},"messageQueueTable":{{"brokerName":"broker-a","queueId":` + strconv.Itoa(i) + `,"topic":"T"}:` + strconv.Itoa(10+i) + `}}`)
 		}}
 		dial(t, b, b.env.Conf().ListenPort, side).beat(id, "G", "T")
 	}
-	var body protocol.ConsumerStatusBody
+	var body codec.ConsumerStatusBody
 	q := func(id int32) protocol.MessageQueue {
 		return protocol.MessageQueue{Topic: "T", BrokerName: "broker-a", QueueID: id}
 	}
@@ -159,8 +160,8 @@ func TestResetByClients(t *testing.T) {
 	}
 	admin.dispatched()
 	b.Groups.Find("G")
-	reset := func(timestamp, force string) *protocol.Command {
-		return request(protocol.RequestInvokeBrokerToResetOffset, "topic", "T", "group", "G", "timestamp", timestamp, "isForce", force)
+	reset := func(timestamp, force string) *codec.Command {
+		return request(codec.RequestInvokeBrokerToResetOffset, "topic", "T", "group", "G", "timestamp", timestamp, "isForce", force)
 	}
 	require.Equal(t, "THe consumer group <G> not exist", admin.refused(reset("-1", "true"), protocol.ResponseSystemError))
 	b.Offsets.Commit([]byte("G"), []byte("T"), 0, 2)
@@ -169,17 +170,17 @@ func TestResetByClients(t *testing.T) {
 	java, cpp := &consumerSide{}, &consumerSide{}
 	dial(t, b, b.env.Conf().ListenPort, java).beat("java", "G", "T")
 	q := dial(t, b, b.env.Conf().ListenPort, cpp)
-	beat := withBody(request(protocol.RequestHeartBeat), protocol.HeartbeatData{ClientID: "cpp", ConsumerDataSet: []protocol.ConsumerData{{GroupName: "G"}}})
+	beat := withBody(request(codec.RequestHeartBeat), codec.HeartbeatData{ClientID: "cpp", ConsumerDataSet: []codec.ConsumerData{{GroupName: "G"}}})
 	beat.Language = protocol.CPP
 	q.ask(beat, nil)
 
 	mq := protocol.MessageQueue{Topic: "T", BrokerName: "broker-a"}
-	var body protocol.ResetOffsetBody
+	var body codec.ResetOffsetBody
 	admin.ask(reset("-1", "false"), &body)
 	require.Equal(t, map[protocol.MessageQueue]int64{mq: 2}, body.OffsetTable, "not forward without isForce")
 	admin.ask(reset("-1", "true"), &body)
 	require.Equal(t, map[protocol.MessageQueue]int64{mq: 4}, body.OffsetTable)
-	told := func(s *consumerSide) []*protocol.Command { return s.of(protocol.RequestResetConsumerClientOffset) }
+	told := func(s *consumerSide) []*codec.Command { return s.of(codec.RequestResetConsumerClientOffset) }
 	require.Eventually(t, func() bool { return len(told(java)) == 2 && len(told(cpp)) == 2 }, eventually, tick)
 	require.True(t, told(java)[0].IsOneway())
 	require.Contains(t, string(told(java)[1].Body), `{"offsetTable":{{"brokerName":"broker-a","queueId":0,"topic":"T"}:4}}`)
@@ -196,7 +197,7 @@ func TestNoticesOnTheWire(t *testing.T) {
 	q := connect(t, b)
 	q.beat("q", "G", "T")
 	require.NoError(t, q.conn.Close())
-	heard := func() []*protocol.Command { return side.of(protocol.RequestNotifyConsumerIDsChanged) }
+	heard := func() []*codec.Command { return side.of(codec.RequestNotifyConsumerIDsChanged) }
 	require.Eventually(t, func() bool { return len(heard()) == 3 }, eventually, tick) // its own, one joined, one left
 	for _, n := range heard() {
 		require.True(t, n.IsOneway())
@@ -212,35 +213,35 @@ func TestHeartbeatForms(t *testing.T) {
 		"go":   `{"clientID":"g@1","producerDataSet":[{"groupName":"P"}],"consumerDataSet":[{"groupName":"go","consumeType":"CONSUME_PASSIVELY","messageModel":"CLUSTERING","consumeFromWhere":"CONSUME_FROM_FIRST_OFFSET","subscriptionDataSet":[{"ClassFilterMode":false,"topic":"T","subString":"a","tagsSet":["a"],"codeSet":["97"],"subVersion":1700000000000000000,"expressionType":"TAG"}],"unitMode":false}]}`,
 		"cpp":  `{ "clientID" : "c@1", "consumerDataSet" : [ { "groupName" : "cpp", "consumeType" : 1, "messageModel" : 0, "consumeFromWhere" : 4, "subscriptionDataSet" : [ { "topic" : "T", "subString" : "a", "codeSet" : [ "97" ], "subVersion" : "17", "expressionType" : "TAG" } ], "unitMode" : "false" } ] }   `,
 	} {
-		p.ask(withBody(request(protocol.RequestHeartBeat), body), nil)
+		p.ask(withBody(request(codec.RequestHeartBeat), body), nil)
 		s := p.b.Consumers.Subscription(group, "T")
 		require.NotNil(t, s, group)
 		require.Equal(t, []int32{97}, s.CodeSet, group)
 	}
-	require.Equal(t, clients.ConsumerTraits{ConsumeType: protocol.ConsumePassively, MessageModel: protocol.Broadcasting, ConsumeFromWhere: protocol.ConsumeFromFirstOffset}, p.b.Consumers.Find("cpp").Traits(),
+	require.Equal(t, clients.ConsumerTraits{ConsumeType: codec.ConsumePassively, MessageModel: codec.Broadcasting, ConsumeFromWhere: codec.ConsumeFromFirstOffset}, p.b.Consumers.Find("cpp").Traits(),
 		"enums come as numbers")
 	require.True(t, p.b.Consumers.Find("cpp").Broadcast())
 	var cc protocol.ConsumerConnection
-	p.ask(request(protocol.RequestGetConsumerConnectionList, "consumerGroup", "cpp"), &cc)
-	require.Equal(t, []string{protocol.ConsumePassively, protocol.Broadcasting}, []string{cc.ConsumeType, cc.MessageModel})
+	p.ask(request(codec.RequestGetConsumerConnectionList, "consumerGroup", "cpp"), &cc)
+	require.Equal(t, []string{codec.ConsumePassively, codec.Broadcasting}, []string{cc.ConsumeType, cc.MessageModel})
 	require.EqualValues(t, 2, p.b.Topics.Get("%RETRY%java").TopicSysFlag)
 	require.EqualValues(t, 0, p.b.Topics.Get("%RETRY%go").TopicSysFlag)
 	// The second version of heartbeats leaves subscriptions out, and they stay.
-	p.ask(withBody(request(protocol.RequestHeartBeat), `{"clientID":"j@1","consumerDataSet":[{"groupName":"java","consumeType":"CONSUME_PASSIVELY","messageModel":"CLUSTERING"}],"withoutSub":true,"heartbeatFingerprint":5}`), nil)
+	p.ask(withBody(request(codec.RequestHeartBeat), `{"clientID":"j@1","consumerDataSet":[{"groupName":"java","consumeType":"CONSUME_PASSIVELY","messageModel":"CLUSTERING"}],"withoutSub":true,"heartbeatFingerprint":5}`), nil)
 	require.NotNil(t, p.b.Consumers.Subscription("java", "T"))
-	p.refused(withBody(request(protocol.RequestHeartBeat), `{"clientID":`), protocol.ResponseSystemError)
+	p.refused(withBody(request(codec.RequestHeartBeat), `{"clientID":`), protocol.ResponseSystemError)
 }
 
 // A connection that closes while its heartbeat is on the way leaves no member behind.
 func TestNoGhosts(t *testing.T) {
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir())})
-	d := protocol.HeartbeatData{
-		ClientID: "c", ProducerDataSet: []protocol.ProducerData{{GroupName: "P"}},
-		ConsumerDataSet: []protocol.ConsumerData{{GroupName: "G", SubscriptionDataSet: []protocol.SubscriptionData{{Topic: "T"}}}},
+	d := codec.HeartbeatData{
+		ClientID: "c", ProducerDataSet: []codec.ProducerData{{GroupName: "P"}},
+		ConsumerDataSet: []codec.ConsumerData{{GroupName: "G", SubscriptionDataSet: []protocol.SubscriptionData{{Topic: "T"}}}},
 	}
 	for range 100 {
 		p := connect(t, b)
-		require.NoError(t, p.conn.Oneway(withBody(request(protocol.RequestHeartBeat), d)))
+		require.NoError(t, p.conn.Oneway(withBody(request(codec.RequestHeartBeat), d)))
 		p.conn.Flush()
 		require.NoError(t, p.conn.Close())
 	}
@@ -267,25 +268,25 @@ func TestHeartbeatOrderedTopic(t *testing.T) {
 // Locks over the wire, and checks of subscriptions.
 func TestLocksAndChecks(t *testing.T) {
 	p := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir())}))
-	lock := func(code protocol.RequestCode, client string, ids ...int32) *protocol.Command {
-		b := protocol.LockBatchBody{ConsumerGroup: "G", ClientID: client}
+	lock := func(code codec.RequestCode, client string, ids ...int32) *codec.Command {
+		b := codec.LockBatchBody{ConsumerGroup: "G", ClientID: client}
 		for _, id := range ids {
 			b.MQSet = append(b.MQSet, protocol.MessageQueue{Topic: "T", BrokerName: "broker-a", QueueID: id})
 		}
 		return withBody(request(code), b)
 	}
-	var ok protocol.LockBatchResponseBody
-	p.ask(lock(protocol.RequestLockBatchMQ, "a", 0, 1), &ok)
+	var ok codec.LockBatchResponseBody
+	p.ask(lock(codec.RequestLockBatchMQ, "a", 0, 1), &ok)
 	require.Len(t, ok.LockOKMQSet, 2)
-	resp := p.ask(lock(protocol.RequestLockBatchMQ, "b", 0, 1), nil)
+	resp := p.ask(lock(codec.RequestLockBatchMQ, "b", 0, 1), nil)
 	require.Contains(t, string(resp.Body), `{"lockOKMQSet":[]}`)
 	require.True(t, p.b.Locks.HasUnexpired("G"))
-	p.ask(lock(protocol.RequestUnlockBatchMQ, "a", 0), nil)
-	p.ask(lock(protocol.RequestLockBatchMQ, "b", 0, 1), &ok)
+	p.ask(lock(codec.RequestUnlockBatchMQ, "a", 0), nil)
+	p.ask(lock(codec.RequestLockBatchMQ, "b", 0, 1), &ok)
 	require.Len(t, ok.LockOKMQSet, 1)
 
-	check := func(expression string) *protocol.Command {
-		return withBody(request(protocol.RequestCheckClientConfig), protocol.CheckClientConfigBody{
+	check := func(expression string) *codec.Command {
+		return withBody(request(codec.RequestCheckClientConfig), codec.CheckClientConfigBody{
 			ClientID: "c", Group: "G", SubscriptionData: &protocol.SubscriptionData{Topic: "T", SubString: "a > 1", ExpressionType: expression},
 		})
 	}
@@ -298,7 +299,7 @@ func TestLocksAndChecks(t *testing.T) {
 func TestAutoCreateSwitchedOn(t *testing.T) {
 	_, p := startSmall(t, "autoCreateTopicEnable=false")
 	p.require(p.call(sendRequest("New", 0, "x")), protocol.ResponseTopicNotExist)
-	on := request(protocol.RequestUpdateBrokerConfig)
+	on := request(codec.RequestUpdateBrokerConfig)
 	on.Body = []byte("autoCreateTopicEnable=true\n")
 	p.require(p.call(on), protocol.ResponseSuccess)
 	p.require(p.call(sendRequest("New", 0, "x")), protocol.ResponseSuccess)
@@ -314,7 +315,7 @@ func TestBrokerConfig(t *testing.T) {
 	b := startBroker(t, Options{Settings: settings(t, filepath.Join(dir, "store")), ConfigFile: file, FS: fsys, Reconfigured: func(c *Config) { heard = append(heard, c) }})
 	p := connect(t, b)
 	get := func() (map[string]string, protocol.DataVersion) {
-		resp := p.ask(request(protocol.RequestGetBrokerConfig), nil)
+		resp := p.ask(request(codec.RequestGetBrokerConfig), nil)
 		props, err := config.ParseProperties(resp.Body)
 		require.NoError(t, err)
 		out := map[string]string{}
@@ -322,7 +323,7 @@ func TestBrokerConfig(t *testing.T) {
 			out[kv.Key] = kv.Value
 		}
 		var v protocol.DataVersion
-		require.NoError(t, protocol.DecodeBody([]byte(resp.GetString("version")), &v))
+		require.NoError(t, codec.DecodeBody([]byte(resp.GetString("version")), &v))
 		return out, v
 	}
 	props, before := get()
@@ -330,8 +331,8 @@ func TestBrokerConfig(t *testing.T) {
 	require.GreaterOrEqual(t, len(props), len(KeyNames())-5)
 	require.Equal(t, []string{"0", "true", "false"}, []string{props["filterServerNums"], props["traceOn"], props["useTLS"]}, "exportConfigs of 4.9 fails without them")
 
-	update := func(text string) *protocol.Command {
-		return withBody(request(protocol.RequestUpdateBrokerConfig), text)
+	update := func(text string) *codec.Command {
+		return withBody(request(codec.RequestUpdateBrokerConfig), text)
 	}
 	for _, tc := range []struct {
 		text string

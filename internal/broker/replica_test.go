@@ -22,6 +22,7 @@ import (
 	"rmq/internal/broker/core/pull"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/tablelog"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -290,8 +291,8 @@ func TestFifthModeAcksLate(t *testing.T) {
 	remark := p.require(resp, protocol.ResponseFlushSlaveTimeout)
 	require.True(t, strings.HasPrefix(remark, reject.UnknownOutcome), remark)
 	require.Contains(t, remark, replication.ErrReplicaTimeout.Error())
-	var sent protocol.SendResponse
-	require.NoError(t, protocol.ParseSendResponse(resp, &sent))
+	var sent codec.SendResponse
+	require.NoError(t, codec.ParseSendResponse(resp, &sent))
 	require.NotEmpty(t, sent.MsgID)
 
 	f.acked.Advance(1 << 60)
@@ -318,8 +319,8 @@ func TestFifthModeLosesLeadership(t *testing.T) {
 	awaitRole(t, b, false)
 	require.False(t, b.IsMaster())
 	epoch := strconv.FormatInt(f.Status().Epoch, 10)
-	for _, req := range []*protocol.Command{
-		sendRequest("T", 0, "two"), sendRequest("unknown", 0, "two"), topicRequest("U"), request(protocol.RequestDeleteTopicInBroker, "topic", "T"),
+	for _, req := range []*codec.Command{
+		sendRequest("T", 0, "two"), sendRequest("unknown", 0, "two"), topicRequest("U"), request(codec.RequestDeleteTopicInBroker, "topic", "T"),
 		sendBackRequest(&message.Record{}, "g", 0),
 	} {
 		resp := p.call(req)
@@ -334,7 +335,7 @@ func TestFifthModeLosesLeadership(t *testing.T) {
 	require.Equal(t, []string{"one"}, got.bodies())
 	// There is nothing more here: the client goes back to the leader.
 	require.Equal(t, protocol.ResponsePullRetryImmediately, p.pull("g", "T", 0, 1, "*", time.Minute).code)
-	require.EqualValues(t, 1, p.offset(protocol.RequestGetMaxOffset, "topic", "T", "queueId", "0"))
+	require.EqualValues(t, 1, p.offset(codec.RequestGetMaxOffset, "topic", "T", "queueId", "0"))
 	b.Offsets.Commit([]byte("g"), []byte("T"), 0, 1)
 	require.Equal(t, []clients.LocalOffset{{Group: "g", Topic: "T", Offset: 1, At: b.Offsets.Locals()[0].At}}, b.Offsets.Locals())
 }
@@ -402,7 +403,7 @@ func TestFifthModeGivesUpAppends(t *testing.T) {
 	h.elect("1", "127.0.0.1:1")
 	awaitRole(t, b, true)
 	p := connect(t, b)
-	answers := make(chan *protocol.Command, 1)
+	answers := make(chan *codec.Command, 1)
 	p.require(p.call(topicRequest("T")), protocol.ResponseSuccess)
 	require.NoError(t, p.conn.Start(&remoting.Call{Request: sendRequest("T", 0, "given up"), Timeout: time.Minute, Done: func(c *remoting.Call) {
 		if c.Err == nil {
@@ -446,8 +447,8 @@ func TestFifthModeReplicatesTables(t *testing.T) {
 	require.Equal(t, "127.0.0.1:2", resp.GetString("leaderAddr"))
 	p.require(p.call(topicRequest("U")), protocol.ResponseServiceNotAvailable) // it is here by now, and nowhere else
 	for range 2 {                                                              // it is not here any more the second time
-		p.require(p.call(request(protocol.RequestDeleteTopicInBroker, "topic", "U")), protocol.ResponseServiceNotAvailable)
-		p.require(p.call(request(protocol.RequestDeleteSubscriptionGroup, "groupName", "nobody")), protocol.ResponseServiceNotAvailable)
+		p.require(p.call(request(codec.RequestDeleteTopicInBroker, "topic", "U")), protocol.ResponseServiceNotAvailable)
+		p.require(p.call(request(codec.RequestDeleteSubscriptionGroup, "groupName", "nobody")), protocol.ResponseServiceNotAvailable)
 	}
 	h.elect("2", "127.0.0.1:2") // from here on a saves nothing more
 	h.failSaves(nil)
@@ -466,7 +467,7 @@ func TestFifthModeReplicatesTables(t *testing.T) {
 	require.NoError(t, b.saveTables())
 	require.Equal(t, before, written(), "what the log has is not written again")
 	p = connect(t, b)
-	p.require(p.call(request(protocol.RequestDeleteTopicInBroker, "topic", "T")), protocol.ResponseSuccess)
+	p.require(p.call(request(codec.RequestDeleteTopicInBroker, "topic", "T")), protocol.ResponseSuccess)
 	require.Eventually(t, func() bool {
 		return a.Topics.Get("T") == nil && a.Topics.Get("U") == nil && len(a.Offsets.Offsets("g", "T")) == 0
 	}, eventually, time.Millisecond)

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // replicaSet is a pair or a raft group on real files and sockets, whose nodes can be restarted with other keys.
@@ -148,7 +148,7 @@ func (s *replicaSet) changeLeader(i int) {
 		})
 	} else if old := s.leader(); old != i {
 		s.stop(old)
-		connectAs(s.t, s.nodes[i], "root", "r").ask(request(protocol.RequestPromoteReplica, "acceptLoss", "true"), nil)
+		connectAs(s.t, s.nodes[i], "root", "r").ask(request(codec.RequestPromoteReplica, "acceptLoss", "true"), nil)
 		s.keys[i] = append(s.keys[i], "brokerRole=SYNC_MASTER", "brokerId=0", "haMasterAddress=")
 		s.start(old, "brokerRole=SLAVE", fmt.Sprint("brokerId=", 1+s.nodes[i].env.Conf().BrokerID), fmt.Sprint("haMasterAddress=127.0.0.1:", s.nodes[i].env.Conf().HAListenPort))
 	}

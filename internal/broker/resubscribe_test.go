@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/broker/core/pull"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -22,14 +23,14 @@ func (p *peer) subscribe(client, group, topic, kind, expression string, version 
 			}
 		}
 	}
-	p.ask(withBody(request(protocol.RequestHeartBeat), protocol.HeartbeatData{ClientID: client, ConsumerDataSet: []protocol.ConsumerData{{
-		GroupName: group, ConsumeType: protocol.ConsumePassively, MessageModel: protocol.Clustering, ConsumeFromWhere: protocol.ConsumeFromLastOffset,
+	p.ask(withBody(request(codec.RequestHeartBeat), codec.HeartbeatData{ClientID: client, ConsumerDataSet: []codec.ConsumerData{{
+		GroupName: group, ConsumeType: codec.ConsumePassively, MessageModel: codec.Clustering, ConsumeFromWhere: codec.ConsumeFromLastOffset,
 		SubscriptionDataSet: []protocol.SubscriptionData{s},
 	}}}), nil)
 }
 
 // groupPull is a pull that leaves the filter to what the members of the group have subscribed to.
-func groupPull(group, topic string, offset int64) *protocol.Command {
+func groupPull(group, topic string, offset int64) *codec.Command {
 	return with(pullRequest(group, topic, 0, offset, "", time.Minute), "sysFlag", "2")
 }
 
@@ -37,23 +38,23 @@ func groupPull(group, topic string, offset int64) *protocol.Command {
 // are, so that the group gets the messages that come next and that the old subscription did not select.
 func TestResubscribe(t *testing.T) {
 	b, p := startSmall(t)
-	lite := func(req *protocol.Command) *protocol.Command {
-		req.Code = int32(protocol.RequestLitePullMessage)
+	lite := func(req *codec.Command) *codec.Command {
+		req.Code = int32(codec.RequestLitePullMessage)
 		return req
 	}
 	for _, c := range []struct {
 		name, kind, before, after string
 		by                        string // client id of the member that changes the subscription
-		pull                      func(group, topic string, offset int64) *protocol.Command
+		pull                      func(group, topic string, offset int64) *codec.Command
 	}{
 		{"tags", protocol.ExpressionTag, "A", "A || B", "m1", groupPull},
 		{"same-text-later", protocol.ExpressionTag, "A || B", "A || B", "m2", groupPull}, // the client still filters by the old one
 		{"sql", protocol.ExpressionSQL92, "x = 'A'", "x = 'A' OR x = 'B'", "m1", groupPull},
 		{"other-member", protocol.ExpressionTag, "A", "*", "m2", groupPull},
-		{"own-expression", protocol.ExpressionTag, "A", "A || B", "m1", func(group, topic string, offset int64) *protocol.Command {
+		{"own-expression", protocol.ExpressionTag, "A", "A || B", "m1", func(group, topic string, offset int64) *codec.Command {
 			return pullRequest(group, topic, 0, offset, "A", time.Minute)
 		}},
-		{"lite", protocol.ExpressionTag, "A", "A || B", "m1", func(group, topic string, offset int64) *protocol.Command {
+		{"lite", protocol.ExpressionTag, "A", "A || B", "m1", func(group, topic string, offset int64) *codec.Command {
 			return lite(pullRequest(group, topic, 0, offset, "A", time.Minute))
 		}},
 	} {

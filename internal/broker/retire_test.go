@@ -9,22 +9,22 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/broker/core/names"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/retire"
 	"rmq/message"
-	"rmq/remoting/protocol"
 )
 
 // pending counts the messages of a topic, or with "" of the broker, once the master has loaded its state.
 func (p *peer) pending(topic string) (all retire.Pending) {
 	p.tb.Helper()
 	require.NoError(p.tb, p.b.receive.InheritPops(context.Background()))
-	p.ask(request(protocol.RequestGetPendingMessages, "topic", topic, "timeoutMillis", "60000"), &all)
+	p.ask(request(codec.RequestGetPendingMessages, "topic", topic, "timeoutMillis", "60000"), &all)
 	return all
 }
 
 func (p *peer) commitTo(group, topic string, offset int) {
 	p.tb.Helper()
-	p.ask(request(protocol.RequestUpdateConsumerOffset,
+	p.ask(request(codec.RequestUpdateConsumerOffset,
 		"consumerGroup", group, "topic", topic, "queueId", "0", "commitOffset", strconv.Itoa(offset)), nil)
 }
 
@@ -37,10 +37,10 @@ func TestPendingMessages(t *testing.T) {
 	b := startBroker(t, o)
 	p := connect(t, b)
 	require.True(t, p.pending("").Writable)
-	p.ask(request(protocol.RequestWipeWritePermOfBroker, "brokerName", "broker-a", retire.ExtRetired, "true"), nil)
+	p.ask(request(codec.RequestWipeWritePermOfBroker, "brokerName", "broker-a", retire.ExtRetired, "true"), nil)
 
 	const retries = message.RetryPrefix + "G"
-	var open *protocol.Command
+	var open *codec.Command
 	for _, topic := range []string{"Other", "T"} {
 		p.send(topic, 0, "plain")
 		record := p.await(topic, 0, 0)
@@ -80,7 +80,7 @@ func TestPendingMessages(t *testing.T) {
 	p.await(retries, 0, 2)
 	p.commitTo("G", "T", 4)
 	p.commitTo("G", retries, 3)
-	p.ask(request(protocol.RequestDeleteSubscriptionGroup, "groupName", "P"), nil)
+	p.ask(request(codec.RequestDeleteSubscriptionGroup, "groupName", "P"), nil)
 	until(t, "all is consumed", func() bool {
 		all := p.pending("")
 		return all.Summary() == ""
@@ -100,14 +100,14 @@ func TestRetiredOnAllMembers(t *testing.T) {
 	second, _ := startFifth(t, h, "2")
 	h.elect("1", "127.0.0.1:1")
 	until(t, "the first leads", first.lead.Writes)
-	connect(t, first).ask(request(protocol.RequestWipeWritePermOfBroker, "brokerName", "broker-a", retire.ExtRetired, "true"), nil)
-	require.Error(t, connect(t, second).call(request(protocol.RequestGetPendingMessages)).Err())
+	connect(t, first).ask(request(codec.RequestWipeWritePermOfBroker, "brokerName", "broker-a", retire.ExtRetired, "true"), nil)
+	require.Error(t, connect(t, second).call(request(codec.RequestGetPendingMessages)).Err())
 
 	until(t, "the follower has the state", second.meta.Topics.Retired)
 	h.elect("2", "127.0.0.1:1")
 	until(t, "the second leads", second.lead.Writes)
 	require.Len(t, second.meta.Conditions(), 1)
 
-	connect(t, second).ask(request(protocol.RequestAddWritePermOfBroker, "brokerName", "broker-a"), nil)
+	connect(t, second).ask(request(codec.RequestAddWritePermOfBroker, "brokerName", "broker-a"), nil)
 	until(t, "the former leader is open too", func() bool { return !first.meta.Closed() })
 }

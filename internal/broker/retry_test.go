@@ -12,6 +12,7 @@ import (
 
 	"rmq/internal/base/clockstep"
 	"rmq/internal/broker/core/produce"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -25,9 +26,9 @@ func (p *peer) await(topic string, queue int, offset int64) message.Record {
 }
 
 // sendBackRequest gives a record back for a group.
-func sendBackRequest(r *message.Record, group string, level int32) *protocol.Command {
-	req := protocol.NewRequest(protocol.RequestConsumerSendMsgBack)
-	protocol.EncodeExt(req, &produce.SendBackHeader{Offset: r.PhysicalOffset, Group: group, DelayLevel: level, OriginMsgID: r.ID().String(), OriginTopic: string(r.Topic)})
+func sendBackRequest(r *message.Record, group string, level int32) *codec.Command {
+	req := codec.NewRequest(codec.RequestConsumerSendMsgBack)
+	codec.EncodeExt(req, &produce.SendBackHeader{Offset: r.PhysicalOffset, Group: group, DelayLevel: level, OriginMsgID: r.ID().String(), OriginTopic: string(r.Topic)})
 	return req
 }
 
@@ -124,7 +125,7 @@ func TestDeadLettersOfSeveralRetryQueues(t *testing.T) {
 	g.RetryQueueNums = 4
 	require.NoError(t, b.Groups.Put(g))
 	p.beat("c", "G", "T")
-	dead := func(queue int) *protocol.Command { return with(sendRequest("%RETRY%G", queue, "poison"), "j", "99") }
+	dead := func(queue int) *codec.Command { return with(sendRequest("%RETRY%G", queue, "poison"), "j", "99") }
 	for queue := range 4 {
 		resp := p.call(dead(queue))
 		p.require(resp, protocol.ResponseSuccess)

@@ -11,6 +11,7 @@ import (
 	"rmq/internal/broker/addon/txn/transaction"
 	"rmq/internal/broker/core/msgstore"
 	"rmq/internal/broker/core/names"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/withheld"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -29,35 +30,35 @@ func startProtected(t *testing.T) *peer {
 
 // putPolicies allows a user Pub and Sub on resources, and denies them on those that begin with a minus.
 func (p *peer) putPolicies(user string, resources ...string) {
-	var policy protocol.PolicyInfo
+	var policy codec.PolicyInfo
 	for _, r := range resources {
-		e := protocol.PolicyEntryInfo{Resource: r, Actions: []string{"Pub", "Sub"}, Decision: "Allow"}
+		e := codec.PolicyEntryInfo{Resource: r, Actions: []string{"Pub", "Sub"}, Decision: "Allow"}
 		if name, denied := strings.CutPrefix(r, "-"); denied {
 			e.Resource = name
 			e.Decision = "Deny"
 		}
 		policy.Entries = append(policy.Entries, e)
 	}
-	acl := protocol.ACLInfo{Policies: []protocol.PolicyInfo{policy}}
-	p.ask(withBody(request(protocol.RequestAuthCreateACL, "subject", "User:"+user), acl), nil)
+	acl := codec.ACLInfo{Policies: []codec.PolicyInfo{policy}}
+	p.ask(withBody(request(codec.RequestAuthCreateACL, "subject", "User:"+user), acl), nil)
 }
 
 // newUser creates a user with policies as for putPolicies, and connects it.
 func (p *peer) newUser(t *testing.T, name string, resources ...string) *peer {
-	p.ask(withBody(request(protocol.RequestAuthCreateUser, "username", name), `{"password":"p"}`), nil)
+	p.ask(withBody(request(codec.RequestAuthCreateUser, "username", name), `{"password":"p"}`), nil)
 	p.putPolicies(name, resources...)
 	return connectSideAs(t, p.b, name, "p", &consumerSide{})
 }
 
 // aboutSent returns a request that names a sent message by its position.
-func aboutSent(t *testing.T, sent *protocol.Command, code protocol.RequestCode, fields ...string) *protocol.Command {
+func aboutSent(t *testing.T, sent *codec.Command, code codec.RequestCode, fields ...string) *codec.Command {
 	id, err := message.ParseID(sent.GetString("msgId"))
 	require.NoError(t, err)
 	return request(code, append(fields, "offset", strconv.FormatInt(id.Pos, 10))...)
 }
 
 // bodiesOf returns the bodies of the messages in the response to req.
-func (p *peer) bodiesOf(req *protocol.Command) []string {
+func (p *peer) bodiesOf(req *codec.Command) []string {
 	return pulled{records: parseRecords(p.tb, p.call(req).Body)}.bodies()
 }
 
@@ -70,7 +71,7 @@ func TestWaitingMessagesKeepTheirRights(t *testing.T) {
 	for _, c := range []struct {
 		place string
 		queue int
-		send  *protocol.Command
+		send  *codec.Command
 	}{
 		{message.TopicTimer, 0, sendRequest("B", 0, "b", "KEYS", "k", message.PropTimerDelaySec, "600")},
 		{message.TopicSchedule, 17, sendRequest("B", 0, "b", "KEYS", "k", message.PropDelay, "18")},
@@ -83,17 +84,17 @@ func TestWaitingMessagesKeepTheirRights(t *testing.T) {
 		sent := team.call(c.send)
 		team.require(sent, protocol.ResponseSuccess)
 		root.dispatched()
-		for _, look := range []*protocol.Command{
+		for _, look := range []*codec.Command{
 			pullRequest(names.ToolsGroup, c.place, c.queue, 0, "*", 0),
-			aboutSent(t, sent, protocol.RequestViewMessageByID),
-			request(protocol.RequestQueryMessage, "topic", c.place, "key", "k", "maxNum", "9", "beginTimestamp", "0", "endTimestamp", "9999999999999"),
+			aboutSent(t, sent, codec.RequestViewMessageByID),
+			request(codec.RequestQueryMessage, "topic", c.place, "key", "k", "maxNum", "9", "beginTimestamp", "0", "endTimestamp", "9999999999999"),
 		} {
 			require.Empty(t, wide.bodiesOf(look.Clone()), "%s by %d", c.place, look.Code)
 			require.Equal(t, []string{"b"}, team.bodiesOf(look), "%s by %d", c.place, look.Code)
 		}
 		require.Empty(t, wide.bodiesOf(pullRequest("W", c.place, c.queue, 0, "*", 0)), c.place)
 		require.Empty(t, wide.bodiesOf(popRequest("Popping", c.place, time.Minute, 0, "initMode=0")), c.place)
-		wide.refused(aboutSent(t, sent, protocol.RequestConsumerSendMsgBack, "group", "W", "delayLevel", "1"), noRight)
+		wide.refused(aboutSent(t, sent, codec.RequestConsumerSendMsgBack, "group", "W", "delayLevel", "1"), noRight)
 	}
 
 	wide.refused(pullRequest("W", names.TopicTransOp, 0, 0, "*", 0), noRight)
@@ -146,10 +147,10 @@ func TestGroupRightOpensNoTopic(t *testing.T) {
 	team.send("%RETRY%G", 0, "without a topic")
 	shop.refused(sendRequest("%RETRY%G", 0, "without a topic"), noRight)
 	shop.refused(sendRequest("%RETRY%G", 0, "a", names.PropRetryTopic, "A"), noRight)
-	shop.refused(aboutSent(t, sent, protocol.RequestConsumerSendMsgBack, "group", "G", "delayLevel", "1"), noRight)
-	shop.refused(request(protocol.RequestConsumeMessageDirectly, "consumerGroup", "G", "msgId", sent.GetString("msgId")), noRight)
+	shop.refused(aboutSent(t, sent, codec.RequestConsumerSendMsgBack, "group", "G", "delayLevel", "1"), noRight)
+	shop.refused(request(codec.RequestConsumeMessageDirectly, "consumerGroup", "G", "msgId", sent.GetString("msgId")), noRight)
 
-	shop.ask(aboutSent(t, sent, protocol.RequestConsumerSendMsgBack, "group", "S", "delayLevel", "-1"), nil)
+	shop.ask(aboutSent(t, sent, codec.RequestConsumerSendMsgBack, "group", "S", "delayLevel", "-1"), nil)
 	require.Equal(t, []string{"a"}, shop.pull("S", "%DLQ%S", 0, 0, "*", 0).bodies(), "it belongs to A, whatever it has claimed")
 
 	shop.beat("of-shop", "G", "A")
@@ -162,8 +163,8 @@ func TestRevokedMembersLeave(t *testing.T) {
 	for _, name := range []string{"deleted", "password", "topic", "group", "stays"} {
 		root.newUser(t, name, "Topic:A", "Group:G").beat(name, "G", "A")
 	}
-	root.ask(request(protocol.RequestAuthDeleteUser, "username", "deleted"), nil)
-	root.ask(withBody(request(protocol.RequestAuthUpdateUser, "username", "password"), `{"password":"new"}`), nil)
+	root.ask(request(codec.RequestAuthDeleteUser, "username", "deleted"), nil)
+	root.ask(withBody(request(codec.RequestAuthUpdateUser, "username", "password"), `{"password":"new"}`), nil)
 	root.putPolicies("topic", "-Topic:A")
 	root.putPolicies("group", "-Group:G")
 	root.putPolicies("stays", "-Topic:B")
@@ -178,7 +179,7 @@ func TestRevokedMembersLeave(t *testing.T) {
 func TestSendsOfUsers(t *testing.T) {
 	root := startProtected(t)
 	shop := root.newUser(t, "shop", "Topic:A*")
-	shop.ask(with(sendRequest("A1", 0, "x"), protocol.ExtForwardedFor, "192.0.2.7:5"), nil)
+	shop.ask(with(sendRequest("A1", 0, "x"), codec.ExtForwardedFor, "192.0.2.7:5"), nil)
 	born := message.Host(root.pull("G", "A1", 0, 0, "*", 0).records[0].BornHost)
 	require.True(t, born.Addr().IsLoopback(), born)
 	shop.refused(sendRequest(names.TopicAutoCreate, 0, "x"), noRight)
@@ -195,7 +196,7 @@ func TestRetriesInNamespace(t *testing.T) {
 	root.ask(topicRequest("ns%A"), nil)
 	shop := root.newUser(t, "shop", "Topic:ns%*", "Group:ns%*", "Topic:%DLQ%ns%*")
 	outside := root.newUser(t, "outside", "Topic:A", "Topic:B", "Group:*", "Topic:%DLQ%*")
-	giveUp := func(body, topic string, more ...string) *protocol.Command {
+	giveUp := func(body, topic string, more ...string) *codec.Command {
 		return with(sendRequest("%RETRY%ns%G", 0, body, append(more, names.PropRetryTopic, topic)...), "j", "99") // reconsumeTimes
 	}
 	shop.ask(giveUp("inside", "A"), nil)
@@ -206,7 +207,7 @@ func TestRetriesInNamespace(t *testing.T) {
 	outside.refused(giveUp("x", "A"), noRight)
 	outside.ask(giveUp("B outside", "B"), nil)
 	sent := outside.send("A", 0, "A outside")
-	outside.ask(aboutSent(t, sent, protocol.RequestConsumerSendMsgBack, "group", "ns%G", "delayLevel", "-1"), nil)
+	outside.ask(aboutSent(t, sent, codec.RequestConsumerSendMsgBack, "group", "ns%G", "delayLevel", "-1"), nil)
 
 	const dead = "%DLQ%ns%G"
 	earlier := msgstore.Draft{Message: message.Message{Topic: dead, Body: []byte("of an earlier release")}}

@@ -11,21 +11,22 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/server/health"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
 // scrub runs a cycle of the scrubber, and returns the status that tools get after it.
-func (p *peer) scrub(fields ...string) (st protocol.ScrubStatus) {
+func (p *peer) scrub(fields ...string) (st codec.ScrubStatus) {
 	p.tb.Helper()
 	status := func() {
-		st = protocol.ScrubStatus{}
-		var info protocol.KVTable
-		p.ask(request(protocol.RequestGetBrokerRuntimeInfo), &info)
-		require.NoError(p.tb, json.Unmarshal([]byte(info.Table[protocol.ScrubKey]), &st))
+		st = codec.ScrubStatus{}
+		var info codec.KVTable
+		p.ask(request(codec.RequestGetBrokerRuntimeInfo), &info)
+		require.NoError(p.tb, json.Unmarshal([]byte(info.Table[codec.ScrubKey]), &st))
 	}
 	status()
 	before := st.Cycles
-	p.ask(request(protocol.RequestScrub, fields...), nil)
+	p.ask(request(codec.RequestScrub, fields...), nil)
 	for late := time.Now().Add(eventually); st.Cycles == before; status() {
 		require.True(p.tb, time.Now().Before(late), "the cycle does not end")
 		time.Sleep(time.Millisecond)

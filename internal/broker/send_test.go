@@ -16,13 +16,14 @@ import (
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/server/health"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
 
 // sendCall is a pipelined send that says when it has succeeded.
-func sendCall(req *protocol.Command, done chan<- error) *remoting.Call {
+func sendCall(req *codec.Command, done chan<- error) *remoting.Call {
 	return &remoting.Call{Request: req, Timeout: time.Minute, Done: func(c *remoting.Call) {
 		err := c.Err
 		if err == nil {
@@ -87,9 +88,9 @@ func TestRefused(t *testing.T) {
 	b, p := startSmall(t, "timerWheelEnable=false")
 	p.send("T", 0, "x")
 	end := b.store.Max()
-	transaction := func(flag string) *protocol.Command { return with(sendRequest("T", 0, "x"), "f", flag) }
+	transaction := func(flag string) *codec.Command { return with(sendRequest("T", 0, "x"), "f", flag) }
 	for name, c := range map[string]struct {
-		req  *protocol.Command
+		req  *codec.Command
 		code protocol.ResponseCode
 	}{
 		"prepared":        {transaction("4"), protocol.ResponseMessageIllegal},
@@ -98,17 +99,17 @@ func TestRefused(t *testing.T) {
 		"timer, millis":   {sendRequest("T", 0, "x", "TIMER_DELAY_MS", "5"), protocol.ResponseSystemError},
 		"timer, absolute": {sendRequest("T", 0, "x", "TIMER_DELIVER_MS", "5"), protocol.ResponseSystemError},
 		"inner batch":     {transaction("128"), protocol.ResponseMessageIllegal},
-		"recall":          {with(with(protocol.NewRequest(protocol.RequestRecallMessage), "topic", "T"), "recallHandle", "x"), protocol.ResponseNoPermission},
+		"recall":          {with(with(codec.NewRequest(codec.RequestRecallMessage), "topic", "T"), "recallHandle", "x"), protocol.ResponseNoPermission},
 		"XPATH":           {with(pullRequest("G", "T", 0, 0, "a", 0), "expressionType", "XPATH"), protocol.ResponseSystemError},
 	} {
 		require.NotEmpty(t, p.require(p.call(c.req), c.code), name)
 	}
-	for _, code := range []protocol.RequestCode{999, 70000, protocol.RequestPopRollback} {
-		remark := p.require(p.call(protocol.NewRequest(code)), protocol.ResponseRequestCodeNotSupported)
+	for _, code := range []codec.RequestCode{999, 70000, codec.RequestPopRollback} {
+		remark := p.require(p.call(codec.NewRequest(code)), protocol.ResponseRequestCodeNotSupported)
 		require.Contains(t, remark, strconv.Itoa(int(code)))
 	}
 	unknown := b.mux.Unknown.Load()
-	req := protocol.NewRequest(protocol.RequestPopRollback)
+	req := codec.NewRequest(codec.RequestPopRollback)
 	req.MarkOneway()
 	require.NoError(t, p.conn.Oneway(req))
 	p.send("U", 0, "behind the one-way request")
@@ -176,7 +177,7 @@ func TestDiskFull(t *testing.T) {
 	p.send("T", 0, "x")
 	fs.Add(vfstest.Rule{Op: vfs.OpAllocate, Err: syscall.ENOSPC})
 	body := strings.Repeat("x", 30000)
-	var resp *protocol.Command
+	var resp *codec.Command
 	require.Eventually(t, func() bool {
 		resp = p.call(sendRequest("T", 0, body))
 		return resp.Code != 0 && protocol.ResponseCode(resp.Code) != protocol.ResponseSystemBusy
@@ -203,7 +204,7 @@ func TestSlowDisk(t *testing.T) {
 	defer gate.Open()
 	fs.Add(vfstest.Rule{Op: vfs.OpSync, Match: "*/00000000000000000000", Stall: gate})
 	done := make(chan error, 2)
-	answers := make(chan *protocol.Command, 2)
+	answers := make(chan *codec.Command, 2)
 	for range 2 {
 		call := sendCall(sendRequest("T", 0, "held up"), done)
 		after := call.Done

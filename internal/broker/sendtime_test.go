@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/disk/sendtime"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Proves that only a connection that has asked gets the timing of its sends, and that the metrics count those of all.
@@ -16,7 +16,7 @@ func TestSendTimes(t *testing.T) {
 	for _, flush := range []string{"ASYNC_FLUSH", "SYNC_FLUSH"} {
 		b := startBroker(t, Options{Settings: settings(t, t.TempDir(), "flushDiskType="+flush)})
 		p := connect(t, b)
-		p.ask(request(protocol.RequestTimeSends), nil)
+		p.ask(request(codec.RequestTimeSends), nil)
 		require.Empty(t, connect(t, b).ask(sendRequest("T", 0, "x"), nil).Body)
 
 		var timing sendtime.Timing
@@ -40,8 +40,8 @@ func TestSendEvents(t *testing.T) {
 	p := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir(), "mappedFileSizeCommitLog=1048576")}))
 	var report sendtime.Report
 	rolled := func() bool {
-		req := request(protocol.RequestGetSendEvents)
-		protocol.EncodeExt(req, report.Next)
+		req := request(codec.RequestGetSendEvents)
+		codec.EncodeExt(req, report.Next)
 		report = sendtime.Report{}
 		p.ask(req, &report)
 		return slices.ContainsFunc(report.Events, func(e sendtime.Event) bool {

@@ -9,6 +9,7 @@ import (
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/broker/core/slave"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -21,7 +22,7 @@ func (b *Broker) Opened(c *remoting.Conn) {
 }
 
 // Serve implements remoting.Handler.
-func (b *Broker) Serve(c *remoting.Conn, req *protocol.Command) {
+func (b *Broker) Serve(c *remoting.Conn, req *codec.Command) {
 	if b.ending.begun.Load() {
 		b.refuseEnding(c, req)
 		return
@@ -70,20 +71,20 @@ func (b *Broker) Serve(c *remoting.Conn, req *protocol.Command) {
 }
 
 // diagnoses are the requests that a suspended node serves, by the users that it has. They give no messages.
-var diagnoses = []protocol.RequestCode{
-	protocol.RequestGetHealth,
-	protocol.RequestGetBrokerRuntimeInfo,
-	protocol.RequestGetBrokerConfig,
-	protocol.RequestGetBrokerHAStatus,
-	protocol.RequestGetBrokerEpochCache,
-	protocol.RequestPromoteReplica, // it has a check of its own
+var diagnoses = []codec.RequestCode{
+	codec.RequestGetHealth,
+	codec.RequestGetBrokerRuntimeInfo,
+	codec.RequestGetBrokerConfig,
+	codec.RequestGetBrokerHAStatus,
+	codec.RequestGetBrokerEpochCache,
+	codec.RequestPromoteReplica, // it has a check of its own
 }
 
 // checkSuspended checks a request again that was rejected during a suspension. why is set if it is still not served.
-func (b *Broker) checkSuspended(cs *rpc.Conn, r *rpc.Route, req *protocol.Command) (no *acl.Refusal, why error) {
-	code := protocol.RequestCode(req.Code)
+func (b *Broker) checkSuspended(cs *rpc.Conn, r *rpc.Route, req *codec.Command) (no *acl.Refusal, why error) {
+	code := codec.RequestCode(req.Code)
 	own := b.meta.OwnGuard()
-	mends := code == protocol.RequestUpdateBrokerConfig && b.reconfig.MayMend(req)
+	mends := code == codec.RequestUpdateBrokerConfig && b.reconfig.MayMend(req)
 	if (mends || slices.Contains(diagnoses, code)) && own.Check(&cs.User, &r.Right, req, false) == nil {
 		return nil, nil
 	}
@@ -94,7 +95,7 @@ func (b *Broker) checkSuspended(cs *rpc.Conn, r *rpc.Route, req *protocol.Comman
 }
 
 // denies checks a request of tools or other nodes while authentication is off. It returns nil if the request may pass.
-func (b *Broker) denies(cs *rpc.Conn, right *acl.Right, req *protocol.Command) *acl.Refusal {
+func (b *Broker) denies(cs *rpc.Conn, right *acl.Right, req *codec.Command) *acl.Refusal {
 	c := b.env.Conf()
 	if c.Authentication {
 		return nil
@@ -112,17 +113,17 @@ func (b *Broker) denies(cs *rpc.Conn, right *acl.Right, req *protocol.Command) *
 
 // asStockSlave reports whether req is a request for a master's tables from an address in haStockPeers. Apache's slaves
 // of 4.x do not sign their requests.
-func (b *Broker) asStockSlave(cs *rpc.Conn, req *protocol.Command) bool {
+func (b *Broker) asStockSlave(cs *rpc.Conn, req *codec.Command) bool {
 	from := cs.User.From
 	return slave.AsksForTable(req) && from != acl.Hidden && b.env.TLS.ApacheAt(from)
 }
 
 // deny refuses a request whose sender may not send it.
-func (b *Broker) deny(cs *rpc.Conn, req *protocol.Command, no *acl.Refusal) {
+func (b *Broker) deny(cs *rpc.Conn, req *codec.Command, no *acl.Refusal) {
 	b.denied.Add(1)
 	if b.denials.Due(cs.Peer.Addr().String() + no.Remark) {
 		b.env.Log.Warn("access denied",
-			"request", protocol.RequestCode(req.Code), "peer", cs.Peer, "why", no.Why)
+			"request", codec.RequestCode(req.Code), "peer", cs.Peer, "why", no.Why)
 	}
 	rpc.Reply(cs.Wire, req, reject.New(protocol.ResponseNoPermission, no.Remark))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -52,7 +53,7 @@ func TestFloodRejectsOnlyItself(t *testing.T) {
 			start := func(client int, done chan<- error) {
 				p, req := shared, sendRequest("T", 0, "x")
 				if forwarded {
-					req.Add(protocol.ExtForwardedFor, "10.0.0.1:"+strconv.Itoa(1000+client))
+					req.Add(codec.ExtForwardedFor, "10.0.0.1:"+strconv.Itoa(1000+client))
 				} else if client > 0 {
 					p = connect(t, b)
 				}
@@ -89,7 +90,7 @@ func TestTurnsKeepOrder(t *testing.T) {
 		for queue, client := range clients {
 			req := sendRequest("T", queue, strconv.Itoa(i)+strings.Repeat(" ", 20<<10))
 			if client != "" {
-				req.Add(protocol.ExtForwardedFor, client)
+				req.Add(codec.ExtForwardedFor, client)
 			}
 			require.NoError(t, p.conn.Start(sendCall(req, done)))
 		}
@@ -117,13 +118,13 @@ func TestRateRejectsOnlyNewWork(t *testing.T) {
 	}
 	all := p.pop(popRequest("G", "T", time.Hour, 0, "initMode=0"))
 	require.Len(t, all, 20)
-	p.ask(withBody(request(protocol.RequestUpdateBrokerConfig), "maxRequestsPerSecond=5\n"), nil)
+	p.ask(withBody(request(codec.RequestUpdateBrokerConfig), "maxRequestsPerSecond=5\n"), nil)
 	for _, m := range all {
 		for p.call(sendRequest("T", 1, "flood")).Code == int32(protocol.ResponseSuccess) {
 			continue
 		}
 		require.Equal(t, protocol.ResponseSuccess, p.ack("G", "T", m))
 	}
-	p.ask(request(protocol.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "1"), nil)
+	p.ask(request(codec.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "1"), nil)
 	p.beat("client", "P", "T")
 }

@@ -12,6 +12,7 @@ import (
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/server/health"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -55,7 +56,7 @@ func TestStandstillOfLeader(t *testing.T) {
 	h.elect("1", "127.0.0.1:1")
 	awaitRole(t, b, true)
 	p := connect(t, b)
-	answers := make(chan *protocol.Command, 1)
+	answers := make(chan *codec.Command, 1)
 	begin := b.store.Stats().Appended
 	require.NoError(t, p.conn.Start(&remoting.Call{Request: sendRequest("T", 0, "taken"), Timeout: time.Minute, Done: func(c *remoting.Call) {
 		if c.Err == nil {
@@ -84,6 +85,6 @@ func TestHealthWhileEpochFileHangs(t *testing.T) {
 	until(t, "the save hangs", func() bool { return b.store.Standstill() != nil })
 	awaitCondition(t, b, health.DiskStalled)
 	p := connect(t, b)
-	p.ask(request(protocol.RequestGetBrokerRuntimeInfo), nil)
+	p.ask(request(codec.RequestGetBrokerRuntimeInfo), nil)
 	p.refused(sendRequest("broker-a", 0, "rejected"), protocol.ResponseServiceNotAvailable)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -20,7 +21,7 @@ const byClient = -1
 // startIn returns the offset that a client of G is told for a queue of T.
 func (p *peer) startIn(queue int) int64 {
 	p.tb.Helper()
-	resp := p.call(request(protocol.RequestQueryConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", strconv.Itoa(queue)))
+	resp := p.call(request(codec.RequestQueryConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", strconv.Itoa(queue)))
 	if resp.Code == int32(protocol.ResponseQueryNotFound) {
 		return byClient
 	}
@@ -59,7 +60,7 @@ func TestStarts(t *testing.T) {
 	pull := func(p *peer) { p.pull("G", "T", 0, 3, "*", 0) }
 	commit := func(p *peer) { p.commitTo("G", "T", 3) }
 	reset := func(p *peer) {
-		p.ask(request(protocol.RequestUpdateConsumerOffset,
+		p.ask(request(codec.RequestUpdateConsumerOffset,
 			"consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "3", "reset", "true"), nil)
 	}
 	for name, c := range map[string]struct {
@@ -67,10 +68,10 @@ func TestStarts(t *testing.T) {
 		begin     func(p *peer)
 		unvisited int64
 	}{
-		"pull at the end":    {protocol.ConsumeFromLastOffset, pull, 3},
-		"commit at the end":  {protocol.ConsumeFromLastOffset, commit, 3},
-		"reset of one queue": {protocol.ConsumeFromLastOffset, reset, 3},
-		"pull at a time":     {protocol.ConsumeFromTimestamp, pull, byClient},
+		"pull at the end":    {codec.ConsumeFromLastOffset, pull, 3},
+		"commit at the end":  {codec.ConsumeFromLastOffset, commit, 3},
+		"reset of one queue": {codec.ConsumeFromLastOffset, reset, 3},
+		"pull at a time":     {codec.ConsumeFromTimestamp, pull, byClient},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -78,14 +79,14 @@ func TestStarts(t *testing.T) {
 			b := startBroker(t, o)
 			p := connect(t, b)
 			p.fillQueues(0, 2)
-			p.beatFrom("G", c.from, protocol.Clustering)
+			p.beatFrom("G", c.from, codec.Clustering)
 			require.Equal(t, []int64{byClient, byClient}, []int64{p.startIn(0), p.startIn(1)}, "the group is new")
 			c.begin(p)
 			p.fillQueues(0, 3)
 			check := func(p *peer) {
 				t.Helper()
 				require.Equal(t, []int64{3, c.unvisited, 0}, []int64{p.startIn(0), p.startIn(1), p.startIn(2)})
-				p.refused(request(protocol.RequestQueryConsumerOffset,
+				p.refused(request(codec.RequestQueryConsumerOffset,
 					"consumerGroup", "G", "topic", "T", "queueId", "2", "setZeroIfNotFound", "false"), protocol.ResponseQueryNotFound)
 			}
 			check(p)
@@ -109,12 +110,12 @@ func TestStarts(t *testing.T) {
 func TestStartsLeftToClient(t *testing.T) {
 	_, p := startSmall(t, allOld)
 	p.fillQueues(0, 2)
-	p.ask(withBody(request(protocol.RequestHeartBeat), protocol.HeartbeatData{ClientID: "c", ConsumerDataSet: []protocol.ConsumerData{{
-		GroupName: "G", ConsumeType: protocol.ConsumeActively, MessageModel: protocol.Clustering, ConsumeFromWhere: protocol.ConsumeFromLastOffset,
+	p.ask(withBody(request(codec.RequestHeartBeat), codec.HeartbeatData{ClientID: "c", ConsumerDataSet: []codec.ConsumerData{{
+		GroupName: "G", ConsumeType: codec.ConsumeActively, MessageModel: codec.Clustering, ConsumeFromWhere: codec.ConsumeFromLastOffset,
 	}}}), nil)
 	p.pull("G", "T", 0, 1, "*", 0)
 	require.Equal(t, []int64{1, byClient}, []int64{p.startIn(0), p.startIn(1)})
-	p.beatFrom("G", protocol.ConsumeFromFirstOffset, protocol.Clustering)
+	p.beatFrom("G", codec.ConsumeFromFirstOffset, codec.Clustering)
 	require.EqualValues(t, byClient, p.startIn(0))
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"rmq/internal/broker/core/feature"
 	"rmq/internal/broker/core/reject"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -122,7 +123,7 @@ const (
 
 // refuseEnding answers a request that came too late. On this response code, stock clients send their message to another
 // broker, and ours stop using the connection.
-func (b *Broker) refuseEnding(c *remoting.Conn, req *protocol.Command) {
+func (b *Broker) refuseEnding(c *remoting.Conn, req *codec.Command) {
 	b.ending.refused.Store(time.Now().UnixMilli())
 	no := reject.New(protocol.ResponseServiceNotAvailable,
 		reject.NotAvailable+"the broker is shutting down, nothing was stored or changed: ask another one")
@@ -131,7 +132,7 @@ func (b *Broker) refuseEnding(c *remoting.Conn, req *protocol.Command) {
 		no.Term = st.Epoch
 	}
 	resp := no.Answer(req)
-	resp.Add(protocol.ExtClosing, "true")
+	resp.Add(codec.ExtClosing, "true")
 	c.Reply(req, resp)
 }
 

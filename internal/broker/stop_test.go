@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/broker/core/reject"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -21,7 +22,7 @@ func TestStopRefuses(t *testing.T) {
 	b.part(ctx)
 	require.Error(t, ctx.Err(), "it did not wait for the answer")
 	b.produce.Sending.Add(-1)
-	for _, req := range []*protocol.Command{sendRequest("T", 0, "late"), pullRequest("G", "T", 0, 0, "*", 0), topicRequest("U")} {
+	for _, req := range []*codec.Command{sendRequest("T", 0, "late"), pullRequest("G", "T", 0, 0, "*", 0), topicRequest("U")} {
 		remark := connect(t, b).refused(req, protocol.ResponseServiceNotAvailable) // a client leaves the connection then
 		require.Contains(t, remark, "nothing was stored")
 		require.NotContains(t, remark, reject.UnknownOutcome)

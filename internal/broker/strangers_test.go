@@ -16,6 +16,7 @@ import (
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -38,17 +39,17 @@ func connectFrom(t *testing.T, b *Broker, addr string) *peer {
 func TestStrangersChangeNothing(t *testing.T) {
 	b, at := startSmall(t)
 	at.send("T", 0, "x")
-	changes := []*protocol.Command{
-		request(protocol.RequestUpdateAndCreateTopic, "topic", "U", "defaultTopic", "TBW102", "readQueueNums", "1", "writeQueueNums", "1",
+	changes := []*codec.Command{
+		request(codec.RequestUpdateAndCreateTopic, "topic", "U", "defaultTopic", "TBW102", "readQueueNums", "1", "writeQueueNums", "1",
 			"perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0", "order", "false"),
-		request(protocol.RequestDeleteTopicInBroker, "topic", "T"),
-		request(protocol.RequestDeleteSubscriptionGroup, "groupName", "G"),
-		withBody(request(protocol.RequestUpdateBrokerConfig), "brokerPermission=4"),
-		withBody(request(protocol.RequestUpdateBrokerConfig), "anonymousAdminFrom=*"),
-		withBody(request(protocol.RequestUpdateAndCreateSubscriptionGroup), `{"groupName":"G2"}`),
-		request(protocol.RequestInvokeBrokerToResetOffset, "topic", "T", "group", "G", "timestamp", "0", "isForce", "true"),
-		request(protocol.RequestDeleteExpiredCommitLog), request(protocol.RequestCleanUnusedTopic),
-		withBody(request(protocol.RequestAuthCreateUser, "username", "mallory"), `{"username":"mallory","password":"x","userType":"Super"}`),
+		request(codec.RequestDeleteTopicInBroker, "topic", "T"),
+		request(codec.RequestDeleteSubscriptionGroup, "groupName", "G"),
+		withBody(request(codec.RequestUpdateBrokerConfig), "brokerPermission=4"),
+		withBody(request(codec.RequestUpdateBrokerConfig), "anonymousAdminFrom=*"),
+		withBody(request(codec.RequestUpdateAndCreateSubscriptionGroup), `{"groupName":"G2"}`),
+		request(codec.RequestInvokeBrokerToResetOffset, "topic", "T", "group", "G", "timestamp", "0", "isForce", "true"),
+		request(codec.RequestDeleteExpiredCommitLog), request(codec.RequestCleanUnusedTopic),
+		withBody(request(codec.RequestAuthCreateUser, "username", "mallory"), `{"username":"mallory","password":"x","userType":"Super"}`),
 	}
 	far := connectFrom(t, b, "192.0.2.7")
 	for _, req := range changes {
@@ -62,12 +63,12 @@ func TestStrangersChangeNothing(t *testing.T) {
 	far.beat("client", "G", "T")
 	far.dispatched()
 	require.Len(t, far.pull("G", "T", 0, 0, "*", 0).bodies(), 1)
-	far.ask(request(protocol.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "1"), nil)
-	far.ask(withBody(request(protocol.RequestLockBatchMQ), `{"consumerGroup":"G","clientId":"client","mqSet":[{"topic":"T","brokerName":"broker-a","queueId":0}]}`), nil)
-	far.ask(request(protocol.RequestGetMaxOffset, "topic", "T", "queueId", "0"), nil)
-	far.ask(request(protocol.RequestGetBrokerConfig), nil)
+	far.ask(request(codec.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "1"), nil)
+	far.ask(withBody(request(codec.RequestLockBatchMQ), `{"consumerGroup":"G","clientId":"client","mqSet":[{"topic":"T","brokerName":"broker-a","queueId":0}]}`), nil)
+	far.ask(request(codec.RequestGetMaxOffset, "topic", "T", "queueId", "0"), nil)
+	far.ask(request(codec.RequestGetBrokerConfig), nil)
 
-	at.ask(withBody(request(protocol.RequestUpdateBrokerConfig), "anonymousAdminFrom=192.0.2.0/24;2001:db8::1"), nil)
+	at.ask(withBody(request(codec.RequestUpdateBrokerConfig), "anonymousAdminFrom=192.0.2.0/24;2001:db8::1"), nil)
 	far.ask(changes[0], nil)
 	connectFrom(t, b, "2001:db8::1").ask(changes[1], nil)
 	connectFrom(t, b, "198.51.100.1").refused(changes[0], protocol.ResponseNoPermission)
@@ -76,8 +77,8 @@ func TestStrangersChangeNothing(t *testing.T) {
 // Proves that the node secret lets a tool on another host make changes while there are no users, and another secret does not.
 func TestNodeSecretChanges(t *testing.T) {
 	b, _ := startSmall(t, `innerClientAuthenticationCredentials={"accessKey":"node","secretKey":"right"}`)
-	change := func(secret string) *protocol.Command {
-		req := withBody(request(protocol.RequestUpdateAndCreateSubscriptionGroup), `{"groupName":"G"}`)
+	change := func(secret string) *codec.Command {
+		req := withBody(request(codec.RequestUpdateAndCreateSubscriptionGroup), `{"groupName":"G"}`)
 		acl.NewSigner(auth.Credentials{AccessKey: "node", SecretKey: secret}).Sign(req)
 		return req
 	}
@@ -128,15 +129,15 @@ func startFarSlave(t *testing.T, master *Broker, more ...string) (*Broker, *labt
 	return startFar(t, slaveHost, masterHost, append(more, "brokerRole=SLAVE", "brokerId=1", "haMasterAddress="+ha)...)
 }
 
-func createUser(name string) *protocol.Command {
-	return withBody(request(protocol.RequestAuthCreateUser, "username", name), `{"password":"secret","userType":"Super"}`)
+func createUser(name string) *codec.Command {
+	return withBody(request(codec.RequestAuthCreateUser, "username", name), `{"password":"secret","userType":"Super"}`)
 }
 
 // Proves that attaching as a slave makes a host no administrator, directly or through a relay, while the master's host
 // still manages both nodes. A slave that has proven the credentials counts as before.
 func TestSlaveIsNoAdmin(t *testing.T) {
 	t.Parallel()
-	deleteT := func() *protocol.Command { return request(protocol.RequestDeleteTopicInBroker, "topic", "T") }
+	deleteT := func() *codec.Command { return request(codec.RequestDeleteTopicInBroker, "topic", "T") }
 	startPair := func(more ...string) (master, slave *Broker) {
 		master, _ = startFar(t, masterHost, slaveHost, more...)
 		slave, _ = startFarSlave(t, master, more...)
@@ -157,9 +158,9 @@ func TestSlaveIsNoAdmin(t *testing.T) {
 	fromMaster.ask(createUser("admin"), nil)
 	fromMaster.refused(createUser("only-here"), protocol.ResponseNoPermission)
 	require.Equal(t, 1, master.Users.Table().Len())
-	promote := request(protocol.RequestPromoteReplica, "acceptLoss", "true")
+	promote := request(codec.RequestPromoteReplica, "acceptLoss", "true")
 	require.Contains(t, fromMaster.refused(promote, protocol.ResponseSystemError), "is running")
-	transfer := request(protocol.RequestTransferLeader, "peer", "")
+	transfer := request(codec.RequestTransferLeader, "peer", "")
 	connectFrom(t, master, slaveHost).refused(transfer, protocol.ResponseNoPermission)
 	connectFrom(t, master, "127.0.0.1").ask(transfer, nil)
 	require.Eventually(t, master.lead.Follows, eventually, time.Millisecond)
@@ -188,7 +189,7 @@ func TestPromotedStranger(t *testing.T) {
 		connectFrom(t, master, "127.0.0.1").send("T", 0, "x")
 		until(t, "the slave has all", func() bool { return slave.store.Max() == master.store.Max() })
 		require.NoError(t, stopBroker(master))
-		connectFrom(t, slave, "127.0.0.1").ask(request(protocol.RequestPromoteReplica, "acceptLoss", "true"), nil)
+		connectFrom(t, slave, "127.0.0.1").ask(request(codec.RequestPromoteReplica, "acceptLoss", "true"), nil)
 
 		master, _ = startFar(t, masterHost, slaveHost, keys...)
 		until(t, role, func() bool {

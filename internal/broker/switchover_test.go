@@ -14,6 +14,7 @@ import (
 	"rmq/internal/broker/core/clients"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -31,7 +32,7 @@ func switchOver(t *testing.T, master, slave *Broker) {
 }
 
 // fromJava gives a request the language of Apache's Java client.
-func fromJava(req *protocol.Command) *protocol.Command {
+func fromJava(req *codec.Command) *codec.Command {
 	req.Language = protocol.Java
 	return req
 }
@@ -94,7 +95,7 @@ func TestSendsWaitForHandOver(t *testing.T) {
 				p := connect(t, nodes[via])
 				p.send("T", 0, "before")
 
-				response := make(chan *protocol.Command, 1)
+				response := make(chan *codec.Command, 1)
 				_ = nodes[0].yieldHolding(func() error {
 					brokertest.Spawn(t, func() { response <- p.call(fromJava(sendRequest("T", 0, "during"))) })
 					until(t, "the send waits", func() bool { return nodes[via].produce.Forwarder.Parked.Load() > 0 })
@@ -120,7 +121,7 @@ func TestOutcomesAndPopsFollowHandOver(t *testing.T) {
 	p.send("Popped", 0, "popped")
 	open := p.call(half("Paid", "paid"))
 
-	ends := make(chan *protocol.Command, 1)
+	ends := make(chan *codec.Command, 1)
 	require.NoError(t, old.yield(func() error {
 		brokertest.Spawn(t, func() { ends <- p.call(ended(t, open, message.FlagCommit)) })
 		labtest.Never(t, 50*time.Millisecond, "the commit has a response", func() bool { return len(ends) > 0 })
@@ -173,7 +174,7 @@ func TestRelayedPopFollowsLeadBack(t *testing.T) {
 	p := connect(t, first)
 	switchOver(t, first, second)
 
-	responses := make(chan *protocol.Command, 1)
+	responses := make(chan *codec.Command, 1)
 	brokertest.Spawn(t, func() { responses <- p.call(fromJava(popRequest("G", "T", time.Hour, eventually))) })
 	until(t, "the pop waits at the leader", func() bool { return second.receive.PopHolds.Waiting("T", "G", -1) > 0 || len(responses) > 0 })
 	switchOver(t, second, first)
@@ -201,15 +202,15 @@ func TestRelayedPopHasItsUser(t *testing.T) {
 		`innerClientAuthenticationCredentials={"accessKey":"node","secretKey":"n"}`)
 	old, next := s.nodes[0], s.nodes[1]
 	root := connectAs(t, old, "root", "r")
-	root.ask(withBody(request(protocol.RequestAuthCreateUser, "username", "alice"),
-		protocol.UserInfo{Password: "a", Attributes: "+quota.receive.bytes=100"}), nil)
+	root.ask(withBody(request(codec.RequestAuthCreateUser, "username", "alice"),
+		codec.UserInfo{Password: "a", Attributes: "+quota.receive.bytes=100"}), nil)
 	root.send("T", 0, hugeDebt)
 	root.send("T", 0, hugeDebt)
 	switchOver(t, old, next)
 
 	alice := connectAs(t, old, "alice", "a")
-	pop := func() *protocol.Command {
-		return with(fromJava(popRequest("G", "T", time.Hour, 0, "initMode=0")), protocol.ExtForwardedUser, "root")
+	pop := func() *codec.Command {
+		return with(fromJava(popRequest("G", "T", time.Hour, 0, "initMode=0")), codec.ExtForwardedUser, "root")
 	}
 	require.Len(t, alice.pop(pop()), 1)
 	require.Contains(t, alice.refused(pop(), protocol.ResponseFlowControl), "the user alice")
@@ -223,7 +224,7 @@ func TestRelayedPopEndsWithTheLead(t *testing.T) {
 
 	relayed := fromJava(popRequest("G", "T", time.Hour, eventually))
 	relayed.Add(rpc.ExtRelayed, "true")
-	ends := make(chan *protocol.Command, 1)
+	ends := make(chan *codec.Command, 1)
 	brokertest.Spawn(t, func() { ends <- p.call(relayed) })
 	until(t, "the pop waits at the master", func() bool { return old.receive.PopHolds.Waiting("T", "G", -1) == 1 })
 
@@ -269,8 +270,8 @@ func TestSuccessorHasAllMembers(t *testing.T) {
 	require.NoError(t, s.nodes[0].Groups.Put(protocol.NewSubscriptionGroupConfig("G")))
 	until(t, "the slave has the group", func() bool { return s.nodes[1].Groups.Get("G") != nil })
 	join := func(b *Broker, id string) {
-		req := protocol.NewRequest(protocol.RequestHeartBeat)
-		req.Body = protocol.EncodeBody(protocol.HeartbeatData{ClientID: id, ConsumerDataSet: []protocol.ConsumerData{{GroupName: "G"}}})
+		req := codec.NewRequest(codec.RequestHeartBeat)
+		req.Body = codec.EncodeBody(codec.HeartbeatData{ClientID: id, ConsumerDataSet: []codec.ConsumerData{{GroupName: "G"}}})
 		connect(t, b).ask(req, nil)
 	}
 	join(s.nodes[0], "late")

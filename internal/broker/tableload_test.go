@@ -25,6 +25,7 @@ import (
 	"rmq/internal/broker/core/tablelog"
 	"rmq/internal/broker/core/tables"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -138,7 +139,7 @@ func TestFilesOutliveTruncatedLog(t *testing.T) {
 	for i := range 5 {
 		p.require(p.call(topicRequest("Later"+strconv.Itoa(i))), protocol.ResponseSuccess)
 	}
-	p.require(p.call(request(protocol.RequestDeleteTopicInBroker, "topic", "Deleted")), protocol.ResponseSuccess)
+	p.require(p.call(request(codec.RequestDeleteTopicInBroker, "topic", "Deleted")), protocol.ResponseSuccess)
 	require.NoError(t, stopBroker(b))
 	for _, name := range []string{metadata.TopicsName, clients.OffsetsName} {
 		file := "/store/config/" + name + ".json"

@@ -24,6 +24,7 @@ import (
 	"rmq/internal/broker/core/tablelog"
 	"rmq/internal/broker/core/tables"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -262,7 +263,7 @@ func TestTablesAreNotForClients(t *testing.T) {
 	r.Release()
 
 	require.NotEqual(t, protocol.ResponseSuccess, p.pull("G", tablelog.Topic, int(users), high-1, "*", 0).code)
-	resp := p.call(request(protocol.RequestViewMessageByID, "offset", strconv.FormatInt(entries[0].Offset, 10)))
+	resp := p.call(request(codec.RequestViewMessageByID, "offset", strconv.FormatInt(entries[0].Offset, 10)))
 	require.NotZero(t, resp.Code)
 	require.Empty(t, resp.Body)
 	resp = p.call(sendBackRequest(&message.Record{PhysicalOffset: entries[0].Offset}, "G", 1))
@@ -290,12 +291,12 @@ func TestLoadRows(t *testing.T) {
 	}
 	m, rest := load(doc)
 	var f metadata.TopicsFile
-	require.NoError(t, protocol.DecodeBody(rest, &f))
+	require.NoError(t, codec.DecodeBody(rest, &f))
 	require.Equal(t, b.Topics.DataVersion(), f.DataVersion)
 	require.Empty(t, f.TopicConfigTable)
 
 	slow, _ := load(nil)
-	require.NoError(t, protocol.DecodeBody(doc, &f))
+	require.NoError(t, codec.DecodeBody(doc, &f))
 	slow.PutAll(f.TopicConfigTable)
 	require.Equal(t, slow.All(), m.All())
 	require.Equal(t, slow.Encode(), m.Encode())

@@ -23,6 +23,7 @@ import (
 	"rmq/internal/disk/objectstore/s3test"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/server/health"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -132,18 +133,18 @@ func TestTierReads(t *testing.T) {
 	require.Equal(t, []string{"T2"}, parsePulled(t, p.call(sql)).bodies())
 
 	queue := []string{"topic", "T", "queueId", "0"}
-	require.Zero(t, p.offset(protocol.RequestGetMinOffset, queue...))
-	since := p.offset(protocol.RequestSearchOffsetByTimestamp, append(queue, "timestamp", strconv.FormatInt(old.StoreTimestamp, 10))...)
+	require.Zero(t, p.offset(codec.RequestGetMinOffset, queue...))
+	since := p.offset(codec.RequestSearchOffsetByTimestamp, append(queue, "timestamp", strconv.FormatInt(old.StoreTimestamp, 10))...)
 	require.Equal(t, old.StoreTimestamp, p.pull("tool", "T", 0, since, "*", 0).records[0].StoreTimestamp)
 	var stats protocol.TopicStatsTable
-	p.ask(request(protocol.RequestGetTopicStatsInfo, "topic", "T", "storage", "true"), &stats)
+	p.ask(request(codec.RequestGetTopicStatsInfo, "topic", "T", "storage", "true"), &stats)
 	require.InEpsilon(t, 100*old.Size, stats.Bytes, 0.1)
 	require.Equal(t, (8760 * time.Hour).Milliseconds(), stats.RetentionMillis)
 	require.Regexp(t, `rocketmq_consumer_lag_messages\{[^}]*consumer_group="G"[^}]*\} 60\n`, scraped(b))
 
-	byID := p.ask(request(protocol.RequestViewMessageByID, "offset", strconv.FormatInt(old.PhysicalOffset, 10)), nil)
+	byID := p.ask(request(codec.RequestViewMessageByID, "offset", strconv.FormatInt(old.PhysicalOffset, 10)), nil)
 	require.Equal(t, "T40", string(parseRecords(t, byID.Body)[0].Body))
-	byKey := request(protocol.RequestQueryMessage, "topic", "T", "key", "T40", "maxNum", "1", "beginTimestamp", "0", "endTimestamp", "9999999999999")
+	byKey := request(codec.RequestQueryMessage, "topic", "T", "key", "T40", "maxNum", "1", "beginTimestamp", "0", "endTimestamp", "9999999999999")
 	require.Contains(t, p.refused(byKey, protocol.ResponseQueryNotFound), "not in the bucket")
 
 	p.ask(sendBackRequest(&old, "G", 1), nil)
@@ -158,7 +159,7 @@ func TestTierReads(t *testing.T) {
 	until(t, "the message comes again", func() bool {
 		return slices.ContainsFunc(p.pop(popRequest("P", "T", time.Hour, 0, "maxMsgNums=1")), func(m popped) bool { return m.body == "T1" })
 	})
-	p.ask(request(protocol.RequestInvokeBrokerToResetOffset, "group", "P", "topic", "T", "timestamp", "1", "isForce", "true"), nil)
+	p.ask(request(codec.RequestInvokeBrokerToResetOffset, "group", "P", "topic", "T", "timestamp", "1", "isForce", "true"), nil)
 	require.Equal(t, "T0", p.pop(popRequest("P", "T", time.Hour, 0))[0].body)
 
 	// A topic that is created again has none of the old messages, by offset or by id.
@@ -166,9 +167,9 @@ func TestTierReads(t *testing.T) {
 	p.evict()
 	p.send("T", 0, "new")
 	p.dispatched()
-	require.Equal(t, int64(100), p.offset(protocol.RequestGetMinOffset, queue...))
+	require.Equal(t, int64(100), p.offset(codec.RequestGetMinOffset, queue...))
 	require.Equal(t, protocol.ResponsePullOffsetMoved, p.pull("tool", "T", 0, 0, "*", 0).code)
-	p.refused(request(protocol.RequestViewMessageByID, "offset", strconv.FormatInt(old.PhysicalOffset, 10)), protocol.ResponseSystemError)
+	p.refused(request(codec.RequestViewMessageByID, "offset", strconv.FormatInt(old.PhysicalOffset, 10)), protocol.ResponseSystemError)
 }
 
 // Proves that a commit which is repeated once its message is only in the bucket adds no message, and is not called rolled back.
@@ -206,7 +207,7 @@ func TestTierHangs(t *testing.T) {
 	require.Contains(t, got.remark, "in the bucket")
 	require.Zero(t, got.header.NextBeginOffset)
 	require.Contains(t, p.refused(popRequest("P", "T", time.Hour, 0, "initMode=0"), protocol.ResponseSystemError), "in the bucket")
-	require.Contains(t, p.refused(request(protocol.RequestViewMessageByID, "offset", first), protocol.ResponseSystemError), "in the bucket")
+	require.Contains(t, p.refused(request(codec.RequestViewMessageByID, "offset", first), protocol.ResponseSystemError), "in the bucket")
 	require.Greater(t, metric(t, b, "rmq_tier_loss_seconds"), 2.0)
 	require.NoError(t, stopBroker(b))
 
@@ -313,7 +314,7 @@ func TestTierSettings(t *testing.T) {
 		}
 	}))
 	require.Equal(t, 100*time.Hour, b.meta.Retention("T"))
-	shown := string(p.ask(request(protocol.RequestGetBrokerConfig), nil).Body) + scraped(b)
+	shown := string(p.ask(request(codec.RequestGetBrokerConfig), nil).Body) + scraped(b)
 	require.NoError(t, stopBroker(b))
 	logged, err := os.ReadFile(logFile.Name())
 	require.NoError(t, err)
@@ -360,8 +361,8 @@ func TestReserveTime(t *testing.T) {
 	require.NoError(t, stopBroker(p.b))
 
 	p = start(70 * time.Minute)
-	p.refused(request(protocol.RequestViewMessageByID, "offset", strconv.FormatInt(old.PhysicalOffset, 10)), protocol.ResponseSystemError)
-	until(t, "the old messages expire", func() bool { return p.offset(protocol.RequestGetMinOffset, "topic", "T", "queueId", "0") == 3 })
+	p.refused(request(codec.RequestViewMessageByID, "offset", strconv.FormatInt(old.PhysicalOffset, 10)), protocol.ResponseSystemError)
+	until(t, "the old messages expire", func() bool { return p.offset(codec.RequestGetMinOffset, "topic", "T", "queueId", "0") == 3 })
 	require.Equal(t, []string{"young"}, p.readAll("T", 3, "*"))
 	require.Equal(t, other, p.readAll("Other", 0, "*"))
 }
@@ -390,7 +391,7 @@ func TestReserveTimeAndCorruption(t *testing.T) {
 	_, err = f.WriteAt([]byte{'!'}, middle.PhysicalOffset+89) // in the body
 	require.NoError(t, errors.Join(err, f.Close()))
 	require.NoError(t, p.b.meta.ExpireTopics(t.Context()))
-	require.EqualValues(t, 1, p.offset(protocol.RequestGetMinOffset, "topic", "T", "queueId", "0"))
+	require.EqualValues(t, 1, p.offset(codec.RequestGetMinOffset, "topic", "T", "queueId", "0"))
 }
 
 // Proves that a restore rejects a retention that would delete messages: one below the former, or any that a long time
@@ -525,7 +526,7 @@ func TestRestore(t *testing.T) {
 
 			p := connect(t, nodes[0])
 			p.ask(topicRequest("T", "attributes", "+reserve.time=8760"), nil)
-			p.ask(withBody(request(protocol.RequestAuthCreateUser, "username", "eve"), `{"password":"e"}`), nil)
+			p.ask(withBody(request(codec.RequestAuthCreateUser, "username", "eve"), `{"password":"e"}`), nil)
 			bodies := p.sendNumbered("T", 50)
 			old := p.pull("G", "T", 0, 20, "*", 0).records[0]
 			p.b.Offsets.Commit([]byte("G"), []byte("T"), 0, 20)
@@ -545,8 +546,8 @@ func TestRestore(t *testing.T) {
 			p = restore()
 			require.Equal(t, bodies, p.readAll("T", 0, "*"))
 			require.Equal(t, 8760*time.Hour, p.b.meta.Retention("T"))
-			require.Contains(t, string(p.ask(request(protocol.RequestAuthListUser), nil).Body), "eve")
-			require.Equal(t, int64(20), p.offset(protocol.RequestQueryConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0"))
+			require.Contains(t, string(p.ask(request(codec.RequestAuthListUser), nil).Body), "eve")
+			require.Equal(t, int64(20), p.offset(codec.RequestQueryConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0"))
 			require.Equal(t, "T2", p.pop(popRequest("P", "T", time.Hour, 0))[0].body)
 			require.Equal(t, protocol.ResponseSuccess, p.ack("P", "T", taken[1]))
 			p.ask(sendBackRequest(&old, "G", 1), nil)
@@ -598,7 +599,7 @@ func TestTierNodeWithoutKeys(t *testing.T) {
 
 	const why = "give this node the objectStore keys"
 	require.Contains(t, slave.refused(pullRequest("G", "T", 0, 0, "*", 0), protocol.ResponseSystemError), why)
-	require.Contains(t, slave.refused(request(protocol.RequestPromoteReplica, "acceptLoss", "true"), protocol.ResponseSystemError), why)
+	require.Contains(t, slave.refused(request(codec.RequestPromoteReplica, "acceptLoss", "true"), protocol.ResponseSystemError), why)
 	require.Contains(t, strings.Join(slave.b.monitor.Notes(), ""), why)
 
 	s3.Set(s3test.Unavailable)
@@ -658,7 +659,7 @@ func TestTierWithTimersAndLiteTopics(t *testing.T) {
 	require.True(t, b.store.Cold(message.TopicTimer, 0, 0))
 	p.change("timerStopDequeue=false")
 	require.Equal(t, "timed", string(p.await("Timed", 0, 0).Body))
-	require.Equal(t, int64(1), p.offset(protocol.RequestGetMinOffset, "topic", "Chats", "queueId", "0"))
+	require.Equal(t, int64(1), p.offset(codec.RequestGetMinOffset, "topic", "Chats", "queueId", "0"))
 }
 
 func tierStats(b *Broker) tier.Stats {

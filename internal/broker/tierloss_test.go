@@ -11,6 +11,7 @@ import (
 	"rmq/internal/disk/objectstore/s3test"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/replica/ha"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -33,7 +34,7 @@ func TestTierGiveUp(t *testing.T) {
 	}
 	awaitSkip := func(topic string) {
 		until(t, "the slave passes over the message", func() bool {
-			return slave.offset(protocol.RequestGetMinOffset, "topic", topic, "queueId", "0") == 1
+			return slave.offset(codec.RequestGetMinOffset, "topic", topic, "queueId", "0") == 1
 		})
 	}
 	master.ask(topicRequest("Year", "attributes", "+reserve.time=8760"), nil)
@@ -44,17 +45,17 @@ func TestTierGiveUp(t *testing.T) {
 	master.evict()
 	master.evict() // the range of its object too
 
-	var loss protocol.BucketLoss
-	slave.refused(request(protocol.RequestGiveUpObject, "key", key), protocol.ResponseServiceNotAvailable)
-	master.ask(request(protocol.RequestGiveUpObject, "key", key, "acceptLoss", "true"), &loss)
+	var loss codec.BucketLoss
+	slave.refused(request(codec.RequestGiveUpObject, "key", key), protocol.ResponseServiceNotAvailable)
+	master.ask(request(codec.RequestGiveUpObject, "key", key, "acceptLoss", "true"), &loss)
 	require.Positive(t, loss.Newest)
 	awaitSkip("Year")
 
 	awaitHead(t, master.b)
 	remove("/stores/")
 	remove("/data/")
-	master.ask(request(protocol.RequestRenewBucket, "acceptLoss", "true"), &loss)
-	require.Contains(t, loss.Ranges, protocol.LostRange{Topic: "T"}, loss.Cause)
+	master.ask(request(codec.RequestRenewBucket, "acceptLoss", "true"), &loss)
+	require.Contains(t, loss.Ranges, codec.LostRange{Topic: "T"}, loss.Cause)
 	awaitSkip("T")
 }
 
@@ -72,8 +73,8 @@ func TestPromotionComparesBucket(t *testing.T) {
 
 	p := connect(t, startBroker(t, Options{Settings: all[1]}))
 	const lack = "the bucket has 9 messages"
-	require.Contains(t, p.refused(request(protocol.RequestPromoteReplica), protocol.ResponseSystemError), lack)
-	require.Contains(t, p.ask(request(protocol.RequestPromoteReplica, "acceptLoss", "true"), nil).GetString("bucket"), lack)
+	require.Contains(t, p.refused(request(codec.RequestPromoteReplica), protocol.ResponseSystemError), lack)
+	require.Contains(t, p.ask(request(codec.RequestPromoteReplica, "acceptLoss", "true"), nil).GetString("bucket"), lack)
 	until(t, "the master counts as a twin", func() bool { return tierStats(p.b).Twin })
 }
 
@@ -87,7 +88,7 @@ func TestPromotionOfEmptiedSlave(t *testing.T) {
 	require.NoError(t, stopBroker(nodes[0]))
 	require.NoError(t, store.Restart(t.Context(), 64*store.Options().SegmentBytes))
 
-	promote := func() *protocol.Command { return request(protocol.RequestPromoteReplica, "acceptLoss", "true") }
+	promote := func() *codec.Command { return request(codec.RequestPromoteReplica, "acceptLoss", "true") }
 	const advice = "tieredStorageLevel=DISABLE"
 	require.Contains(t, connect(t, nodes[1]).refused(promote(), protocol.ResponseSystemError), advice)
 	restart := func(more ...string) {

@@ -17,6 +17,7 @@ import (
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/broker/addon/delay"
 	"rmq/internal/broker/core/names"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -81,9 +82,9 @@ func TestRecall(t *testing.T) {
 	due := strconv.FormatInt(clock().Add(time.Hour).UnixMilli(), 10)
 	handle := p.send("T", 0, "recalled", "TIMER_DELIVER_MS", due, message.PropUniqKey, "U1").GetString("recallHandle")
 	p.send("T", 0, "other", "TIMER_DELIVER_MS", due, message.PropUniqKey, "U2")
-	recall := func(topic, handle string) *protocol.Command {
-		req := protocol.NewRequest(protocol.RequestRecallMessage)
-		protocol.EncodeExt(req, &protocol.RecallMessageHeader{Group: "G", Topic: topic, Handle: handle})
+	recall := func(topic, handle string) *codec.Command {
+		req := codec.NewRequest(codec.RequestRecallMessage)
+		codec.EncodeExt(req, &codec.RecallMessageHeader{Group: "G", Topic: topic, Handle: handle})
 		return p.call(req)
 	}
 	resp := recall("T", handle)
@@ -119,15 +120,15 @@ func TestTimerRequests(t *testing.T) {
 	p.send("U", 0, "now", "TIMER_DELAY_MS", "1")
 	p.await("U", 0, 0)
 	waits(t, b, map[string]int64{"T": 1, "U": 2})
-	require.Regexp(t, `"T":\{"count":1,"timeStamp":\d+\}.*"U":\{"count":2`, string(p.ask(request(protocol.RequestGetTimerMetrics), nil).Body))
-	require.Contains(t, string(p.ask(with(request(protocol.RequestGetTimerCheckPoint), names.ExtForm, names.FormState), nil).Body), `"waiting":{"T":1,"U":2}`)
-	require.Len(t, p.ask(request(protocol.RequestGetTimerCheckPoint), nil).Body, 56)
+	require.Regexp(t, `"T":\{"count":1,"timeStamp":\d+\}.*"U":\{"count":2`, string(p.ask(request(codec.RequestGetTimerMetrics), nil).Body))
+	require.Contains(t, string(p.ask(with(request(codec.RequestGetTimerCheckPoint), names.ExtForm, names.FormState), nil).Body), `"waiting":{"T":1,"U":2}`)
+	require.Len(t, p.ask(request(codec.RequestGetTimerCheckPoint), nil).Body, 56)
 	text := scraped(b)
 	for _, want := range []string{`rocketmq_timer_message_snapshot{.*timer_bound_s="300"} 3`, `rocketmq_timer_dequeue_lag{.*} 3`, `rocketmq_timing_messages{.*topic="U"} 2`} {
 		require.Regexp(t, want, text)
 	}
-	p.ask(with(request(protocol.RequestSwitchTimerEngine), "E_T", "F"), nil)
-	require.Contains(t, p.refused(with(request(protocol.RequestSwitchTimerEngine), "E_T", "R"), protocol.ResponseSystemError), "no RocksDB")
+	p.ask(with(request(codec.RequestSwitchTimerEngine), "E_T", "F"), nil)
+	require.Contains(t, p.refused(with(request(codec.RequestSwitchTimerEngine), "E_T", "R"), protocol.ResponseSystemError), "no RocksDB")
 }
 
 // Proves that delivery, and the taking in of new messages, can be stopped for a while, and that nothing is lost by it.
@@ -147,8 +148,8 @@ func TestTimerStops(t *testing.T) {
 }
 
 // configUpdate is a change of keys at run time.
-func configUpdate(text string) *protocol.Command {
-	req := request(protocol.RequestUpdateBrokerConfig)
+func configUpdate(text string) *codec.Command {
+	req := request(codec.RequestUpdateBrokerConfig)
 	req.Body = []byte(text)
 	return req
 }
@@ -208,7 +209,7 @@ func TestTimerApache(t *testing.T) {
 func TestWaitingForFewerQueues(t *testing.T) {
 	t.Parallel()
 	_, p := startSmall(t, "messageDelayLevel=1s")
-	topic := func(queues string) *protocol.Command {
+	topic := func(queues string) *codec.Command {
 		return topicRequest("Less", "readQueueNums", queues, "writeQueueNums", queues)
 	}
 	p.ask(topic("4"), nil)

@@ -10,7 +10,7 @@ import (
 	"rmq/internal/broker/ops/convert"
 	"rmq/internal/broker/ops/restore"
 	"rmq/internal/wire/acl"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Convert copies a store into the directory of the first member of a new raft group. The other members start empty.
@@ -49,8 +49,8 @@ func VerifyFiles(fsys vfs.FS, root string) (findings []storetool.Finding) {
 }
 
 // SupportedCodes returns the requests that a broker answers, and those that it refuses by name, in no order.
-func SupportedCodes() (answered, refused []protocol.RequestCode) {
-	blank().mux.Routes.Each(func(code protocol.RequestCode, r *rpc.Route) {
+func SupportedCodes() (answered, refused []codec.RequestCode) {
+	blank().mux.Routes.Each(func(code codec.RequestCode, r *rpc.Route) {
 		if r.Refusal != nil {
 			refused = append(refused, code)
 		} else {
@@ -61,9 +61,9 @@ func SupportedCodes() (answered, refused []protocol.RequestCode) {
 }
 
 // Rights returns the right that each request needs.
-func Rights() map[protocol.RequestCode]acl.Right {
-	all := map[protocol.RequestCode]acl.Right{}
-	blank().mux.Routes.Each(func(code protocol.RequestCode, r *rpc.Route) {
+func Rights() map[codec.RequestCode]acl.Right {
+	all := map[codec.RequestCode]acl.Right{}
+	blank().mux.Routes.Each(func(code codec.RequestCode, r *rpc.Route) {
 		if r.Refusal == nil {
 			all[code] = r.Right
 		}

@@ -13,27 +13,28 @@ import (
 	"rmq/internal/broker/addon/txn"
 	"rmq/internal/broker/addon/txn/transaction"
 	"rmq/internal/broker/core/names"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
 
 // half is a message on its way into a transaction of group PG.
-func half(topic, body string, props ...string) *protocol.Command {
+func half(topic, body string, props ...string) *codec.Command {
 	return with(sendRequest(topic, 0, body, append([]string{"TRAN_MSG", "true", "PGROUP", "PG"}, props...)...), "f", "4")
 }
 
 // ended is the request that ends the transaction of an answer to half.
-func ended(tb testing.TB, sent *protocol.Command, outcome message.SysFlag) *protocol.Command {
+func ended(tb testing.TB, sent *codec.Command, outcome message.SysFlag) *codec.Command {
 	tb.Helper()
 	id, err := message.ParseID(sent.GetString("msgId"))
 	require.NoError(tb, err)
-	return request(protocol.RequestEndTransaction, "producerGroup", "PG", "tranStateTableOffset", sent.GetString("queueOffset"),
+	return request(codec.RequestEndTransaction, "producerGroup", "PG", "tranStateTableOffset", sent.GetString("queueOffset"),
 		"commitLogOffset", strconv.FormatInt(id.Pos, 10), "commitOrRollback", strconv.Itoa(int(outcome)), "msgId", sent.GetString("transactionId"))
 }
 
 // answered is the request that answers a check.
-func answered(check *protocol.Command, outcome message.SysFlag) *protocol.Command {
-	return request(protocol.RequestEndTransaction, "producerGroup", "PG", "tranStateTableOffset", check.GetString("tranStateTableOffset"),
+func answered(check *codec.Command, outcome message.SysFlag) *codec.Command {
+	return request(codec.RequestEndTransaction, "producerGroup", "PG", "tranStateTableOffset", check.GetString("tranStateTableOffset"),
 		"commitLogOffset", check.GetString("commitLogOffset"), "commitOrRollback", strconv.Itoa(int(outcome)), "msgId", check.GetString("msgId"),
 		"fromTransactionCheck", "true")
 }
@@ -126,7 +127,7 @@ func TestTransactionRefused(t *testing.T) {
 	sent := p.call(half("T", "x"))
 	p.require(sent, protocol.ResponseSuccess)
 	for _, c := range []struct {
-		req  *protocol.Command
+		req  *codec.Command
 		code protocol.ResponseCode
 		says string
 	}{
@@ -139,14 +140,14 @@ func TestTransactionRefused(t *testing.T) {
 		{with(ended(t, sent, message.FlagCommit), "tranStateTableOffset", "7"), protocol.ResponseSystemError, "offset"},
 		{with(ended(t, sent, message.FlagCommit), "commitLogOffset", "99999"), protocol.ResponseSystemError, "prepared transaction message"},
 		{with(ended(t, sent, message.FlagCommit), "commitLogOffset", "-1"), protocol.ResponseSystemError, "prepared transaction message"},
-		{request(protocol.RequestResumeCheckHalfMessage, "msgId", "x"), protocol.ResponseSystemError, "message id"},
-		{request(protocol.RequestResumeCheckHalfMessage, "msgId", p.send("T", 0, "plain").GetString("msgId")), protocol.ResponseSystemError, "of topic T"},
+		{request(codec.RequestResumeCheckHalfMessage, "msgId", "x"), protocol.ResponseSystemError, "message id"},
+		{request(codec.RequestResumeCheckHalfMessage, "msgId", p.send("T", 0, "plain").GetString("msgId")), protocol.ResponseSystemError, "of topic T"},
 	} {
 		require.Contains(t, p.refused(c.req, c.code), c.says)
 	}
 	p.require(p.call(ended(t, sent, message.FlagCommit)), protocol.ResponseSuccess)
 
-	off := request(protocol.RequestUpdateBrokerConfig)
+	off := request(codec.RequestUpdateBrokerConfig)
 	off.Body = []byte("rejectTransactionMessage=true\n")
 	p.require(p.call(off), protocol.ResponseSuccess)
 	require.Contains(t, p.refused(half("T", "x"), protocol.ResponseNoPermission), "forbidden")
@@ -164,8 +165,8 @@ func TestTransactionCheck(t *testing.T) {
 	sent := p.call(half("T", "who knows", "UNIQ_KEY", "7F01"))
 	p.require(sent, protocol.ResponseSuccess)
 	require.Eventually(t, func() bool { _, high, _ := b.store.QueueRange(names.TopicTransMaxTime, 0); return high == 1 }, eventually, time.Millisecond)
-	require.Eventually(t, func() bool { return len(side.of(protocol.RequestCheckTransactionState)) >= 2 }, eventually, time.Millisecond)
-	checks := side.of(protocol.RequestCheckTransactionState)
+	require.Eventually(t, func() bool { return len(side.of(codec.RequestCheckTransactionState)) >= 2 }, eventually, time.Millisecond)
+	checks := side.of(codec.RequestCheckTransactionState)
 	require.Len(t, checks, 2)
 	for i, check := range checks {
 		r := parseRecords(t, check.Body)[0]
@@ -180,13 +181,13 @@ func TestTransactionCheck(t *testing.T) {
 	side = &consumerSide{}
 	p = dial(t, b, b.env.Conf().ListenPort, side)
 	p.beat("c1", "")
-	p.require(p.call(request(protocol.RequestResumeCheckHalfMessage, "msgId", given.ID().String())), protocol.ResponseSuccess)
-	require.Eventually(t, func() bool { return len(side.of(protocol.RequestCheckTransactionState)) > 0 }, eventually, time.Millisecond)
-	check := side.of(protocol.RequestCheckTransactionState)[0]
+	p.require(p.call(request(codec.RequestResumeCheckHalfMessage, "msgId", given.ID().String())), protocol.ResponseSuccess)
+	require.Eventually(t, func() bool { return len(side.of(codec.RequestCheckTransactionState)) > 0 }, eventually, time.Millisecond)
+	check := side.of(codec.RequestCheckTransactionState)[0]
 	p.require(p.call(answered(check, message.FlagCommit)), protocol.ResponseSuccess)
 	p.dispatched()
 	require.Equal(t, []string{"who knows"}, p.pull("G", "T", 0, 0, "*", 0).bodies())
-	require.Contains(t, p.refused(request(protocol.RequestResumeCheckHalfMessage, "msgId", given.ID().String()), protocol.ResponseSystemError), "ended")
+	require.Contains(t, p.refused(request(codec.RequestResumeCheckHalfMessage, "msgId", given.ID().String()), protocol.ResponseSystemError), "ended")
 }
 
 // Proves that by default a transaction outlasts any number of intervals without a producer, is not written again meanwhile, and
@@ -211,5 +212,5 @@ func TestUnaskedChecks(t *testing.T) {
 	side := &consumerSide{}
 	dial(t, b, b.env.Conf().ListenPort, side).beat("c1", "")
 	until(t, "it is given up", func() bool { return end(names.TopicTransMaxTime) == 1 })
-	until(t, "all checks have come", func() bool { return len(side.of(protocol.RequestCheckTransactionState)) == 15 })
+	until(t, "all checks have come", func() bool { return len(side.of(codec.RequestCheckTransactionState)) == 15 })
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -14,7 +15,7 @@ import (
 // in any of them.
 func TestUnknownFields(t *testing.T) {
 	p := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir())}))
-	more := func(req *protocol.Command) *protocol.Command {
+	more := func(req *codec.Command) *codec.Command {
 		for _, kv := range [][2]string{{"lo", "true"}, {"bname", "broker-a"}, {"nsd", "true"}, {"ns", "space"}, {"oway", "false"}, {"future", "x=1"}} {
 			req = with(req, kv[0], kv[1])
 		}
@@ -28,11 +29,11 @@ func TestUnknownFields(t *testing.T) {
 		req = more(pullRequest("G", "T", 0, 0, "*", 0))
 		req.Serialize = encoding
 		require.NotEmpty(t, parsePulled(t, p.call(req)).records)
-		for _, req := range []*protocol.Command{
-			request(protocol.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "1"),
-			request(protocol.RequestQueryConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0"),
-			request(protocol.RequestGetMaxOffset, "topic", "T", "queueId", "0"), request(protocol.RequestGetTopicStatsInfo, "topic", "T"),
-			request(protocol.RequestGetAllTopicConfig), request(protocol.RequestGetConsumeStats, "consumerGroup", "G"),
+		for _, req := range []*codec.Command{
+			request(codec.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "1"),
+			request(codec.RequestQueryConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0"),
+			request(codec.RequestGetMaxOffset, "topic", "T", "queueId", "0"), request(codec.RequestGetTopicStatsInfo, "topic", "T"),
+			request(codec.RequestGetAllTopicConfig), request(codec.RequestGetConsumeStats, "consumerGroup", "G"),
 		} {
 			req = more(req)
 			req.Serialize = encoding
@@ -49,7 +50,7 @@ func TestWokenPullCommitsNothing(t *testing.T) {
 	answer := p.start(with(with(pullRequest("G", "T", 0, 1, "*", time.Minute), "sysFlag", "7"), "commitOffset", "1"))
 	p.held(1)
 	other := connect(t, b)
-	other.ask(request(protocol.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "0"), nil)
+	other.ask(request(codec.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "0"), nil)
 	other.send("T", 0, "y")
 	require.Equal(t, []string{"y"}, (<-answer).bodies())
 	offset, ok := b.Offsets.Query([]byte("G"), []byte("T"), 0)

@@ -6,7 +6,7 @@ import (
 
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/wire/acl"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // trustedNodes returns the client addresses of the other nodes whose hosts count as part of the cluster:
@@ -29,7 +29,7 @@ func (b *Broker) Admit(from netip.Addr) error {
 }
 
 // deniesAddress checks the address of a connection, and of the client that it forwards for.
-func (b *Broker) deniesAddress(cs *rpc.Conn, c *Config, req *protocol.Command) *acl.Refusal {
+func (b *Broker) deniesAddress(cs *rpc.Conn, c *Config, req *codec.Command) *acl.Refusal {
 	claimed := cs.ClaimedAddr()
 	judged := rpc.Judged{Conf: c, Peer: cs.Peer.Addr(), Claimed: claimed}
 	if cs.Admitted == judged {

@@ -17,6 +17,7 @@ import (
 	"rmq/internal/broker/core/slave"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -53,7 +54,7 @@ func TestChangeOfUsersEndsLongPolls(t *testing.T) {
 	}}))
 	require.Eventually(t, func() bool { return b.receive.PopHolds.Waiting("T", "G", -1) == 1 }, eventually, time.Millisecond)
 
-	create := withBody(request(protocol.RequestAuthCreateUser, "username", "other"), `{"password":"p"}`)
+	create := withBody(request(codec.RequestAuthCreateUser, "username", "other"), `{"password":"p"}`)
 	p.require(p.call(create), protocol.ResponseSuccess)
 	require.Equal(t, protocol.ResponsePollingTimeout, <-pop)
 }
@@ -72,12 +73,12 @@ func TestUsersReachSlaves(t *testing.T) {
 	master, err := New(o())
 	require.NoError(t, err)
 	require.NoError(t, master.Start(t.Context()))
-	create := func(b *Broker, name string) *protocol.Command {
+	create := func(b *Broker, name string) *codec.Command {
 		t.Helper()
 		rpc, err := remoting.NewClient(t.Context(), remoting.ClientOptions{CallTimeout: eventually, DialTimeout: eventually, Credentials: auth.Credentials{AccessKey: "root", SecretKey: "r"}})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, rpc.Close()) }()
-		resp, err := rpc.Call(t.Context(), "127.0.0.1:"+strconv.Itoa(b.env.Conf().ListenPort), withBody(request(protocol.RequestAuthCreateUser, "username", name), `{"password":"p"}`))
+		resp, err := rpc.Call(t.Context(), "127.0.0.1:"+strconv.Itoa(b.env.Conf().ListenPort), withBody(request(codec.RequestAuthCreateUser, "username", name), `{"password":"p"}`))
 		require.NoError(t, err)
 		return resp
 	}
@@ -120,21 +121,21 @@ func TestChangedRights(t *testing.T) {
 	id := root.send("T", 0, "x").GetString("msgId")
 	root.dispatched()
 	grant := func(resource, actions string) {
-		root.ask(withBody(request(protocol.RequestAuthUpdateACL, "subject", "User:eve"),
+		root.ask(withBody(request(codec.RequestAuthUpdateACL, "subject", "User:eve"),
 			`{"policies":[{"entries":[{"resource":"`+resource+`","actions":["`+actions+`"],"decision":"Allow"}]}]}`), nil)
 	}
-	root.ask(withBody(request(protocol.RequestAuthCreateUser, "username", "eve"), `{"password":"e"}`), nil)
+	root.ask(withBody(request(codec.RequestAuthCreateUser, "username", "eve"), `{"password":"e"}`), nil)
 	grant("Group:G", "Sub")
 	grant("Cluster:*", "Update")
 	eve := connectAs(t, b, "eve", "e")
 	pos, err := message.ParseID(id)
 	require.NoError(t, err)
-	eve.ask(request(protocol.RequestViewMessageByID, "offset", strconv.FormatInt(pos.Pos, 10)), nil)
-	require.Contains(t, eve.refused(withBody(request(protocol.RequestUpdateBrokerConfig), "authorizationEnabled=false"), protocol.ResponseNoPermission), "only a super user")
+	eve.ask(request(codec.RequestViewMessageByID, "offset", strconv.FormatInt(pos.Pos, 10)), nil)
+	require.Contains(t, eve.refused(withBody(request(codec.RequestUpdateBrokerConfig), "authorizationEnabled=false"), protocol.ResponseNoPermission), "only a super user")
 
 	grant("Topic:T", "Sub")
 	require.Len(t, eve.pull("G", "T", 0, 0, "*", 0).bodies(), 1)
-	answer := make(chan *protocol.Command, 1)
+	answer := make(chan *codec.Command, 1)
 	go func() {
 		resp, err := eve.conn.Call(t.Context(), pullRequest("G", "T", 0, 1, "*", eventually))
 		if err == nil {
@@ -143,7 +144,7 @@ func TestChangedRights(t *testing.T) {
 		close(answer)
 	}()
 	require.Eventually(t, func() bool { return b.pull.Holds.Len() == 1 }, eventually, time.Millisecond)
-	root.ask(request(protocol.RequestAuthDeleteACL, "subject", "User:eve", "resource", "Topic:T"), nil)
+	root.ask(request(codec.RequestAuthDeleteACL, "subject", "User:eve", "resource", "Topic:T"), nil)
 	select {
 	case resp := <-answer:
 		require.NotNil(t, resp)
@@ -166,20 +167,20 @@ func TestTransactionsAreNotShownToOthers(t *testing.T) {
 		if name == "eve" {
 			own = "Own"
 		}
-		root.ask(withBody(request(protocol.RequestAuthCreateUser, "username", name), `{"password":"p"}`), nil)
-		root.ask(withBody(request(protocol.RequestAuthCreateACL, "subject", "User:"+name), `{"policies":[{"entries":[{"resource":"Topic:`+own+`","actions":["All"],"decision":"Allow"}]}]}`), nil)
+		root.ask(withBody(request(codec.RequestAuthCreateUser, "username", name), `{"password":"p"}`), nil)
+		root.ask(withBody(request(codec.RequestAuthCreateACL, "subject", "User:"+name), `{"policies":[{"entries":[{"resource":"Topic:`+own+`","actions":["All"],"decision":"Allow"}]}]}`), nil)
 		peers[name] = connectSideAs(t, b, name, "p", side)
 		peers[name].beat(name, "")
 	}
 	sent := peers["shop"].call(half("T", "secret"))
 	peers["shop"].require(sent, protocol.ResponseSuccess)
 	require.Eventually(t, func() bool { _, high, _ := b.store.QueueRange(names.TopicTransMaxTime, 0); return high == 1 }, eventually, time.Millisecond)
-	require.Eventually(t, func() bool { return len(sides["shop"].of(protocol.RequestCheckTransactionState)) == 4 }, eventually, time.Millisecond)
-	require.Empty(t, sides["eve"].of(protocol.RequestCheckTransactionState))
+	require.Eventually(t, func() bool { return len(sides["shop"].of(codec.RequestCheckTransactionState)) == 4 }, eventually, time.Millisecond)
+	require.Empty(t, sides["eve"].of(codec.RequestCheckTransactionState))
 
 	given := root.pull("G", names.TopicTransMaxTime, 0, 0, "*", 0).records[0]
-	again := func(topic string) *protocol.Command {
-		return request(protocol.RequestResumeCheckHalfMessage, "topic", topic, "msgId", given.ID().String())
+	again := func(topic string) *codec.Command {
+		return request(codec.RequestResumeCheckHalfMessage, "topic", topic, "msgId", given.ID().String())
 	}
 	peers["eve"].refused(again("Own"), protocol.ResponseNoPermission)
 
@@ -210,7 +211,7 @@ func TestFirstUserOfGroup(t *testing.T) {
 	require.NoError(t, stopBroker(b))
 	b = start(append(protected, `innerClientAuthenticationCredentials={"accessKey":"node","secretKey":"n"}`)...)
 	require.True(t, b.Users.Table().HasSuper())
-	connectAs(t, b, "root", "r").ask(request(protocol.RequestGetBrokerConfig), nil)
+	connectAs(t, b, "root", "r").ask(request(codec.RequestGetBrokerConfig), nil)
 	info, err := os.Stat(path.Join(dir, "raft-n0"))
 	require.NoError(t, err)
 	require.Equal(t, os.FileMode(0o700), info.Mode().Perm(), "the log has the passwords in it")
@@ -225,7 +226,7 @@ func TestStockSlavesOfProtectedMaster(t *testing.T) {
 		replica.ask(request(table.Code), nil)
 		connectFrom(t, b, "192.0.2.8").refused(request(table.Code), protocol.ResponseNoPermission)
 	}
-	replica.refused(request(protocol.RequestGetBrokerConfig), protocol.ResponseNoPermission)
+	replica.refused(request(codec.RequestGetBrokerConfig), protocol.ResponseNoPermission)
 }
 
 // Proves that a producer with no more rights than it needs ends its transactions by way of any member of a group, also right after the leader has
@@ -255,8 +256,8 @@ func TestTransactionsOfUsersInGroups(t *testing.T) {
 		return leader != nil && follower != nil
 	}, eventually, time.Millisecond)
 	root := connectAs(t, leader, "root", "r")
-	root.ask(withBody(request(protocol.RequestAuthCreateUser, "username", "eve"), `{"password":"e"}`), nil)
-	root.ask(withBody(request(protocol.RequestAuthCreateACL, "subject", "User:eve"), `{"policies":[{"entries":[{"resource":"Topic:T","actions":["Pub"],"decision":"Allow"}]}]}`), nil)
+	root.ask(withBody(request(codec.RequestAuthCreateUser, "username", "eve"), `{"password":"e"}`), nil)
+	root.ask(withBody(request(codec.RequestAuthCreateACL, "subject", "User:eve"), `{"policies":[{"entries":[{"resource":"Topic:T","actions":["Pub"],"decision":"Allow"}]}]}`), nil)
 	require.Eventually(t, func() bool { return len(follower.Users.Table().ListACLs("", "")) == 1 }, eventually, time.Millisecond)
 	eve := connectAs(t, follower, "eve", "e")
 	// A new replica rejects all clients until it has compared its users and access settings with its leader's. That comes after the users.

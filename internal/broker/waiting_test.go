@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/disk/evidence"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -25,7 +26,7 @@ func TestWaitingMessagesOutlastAbsentBucket(t *testing.T) {
 		}
 		p = connect(t, startBroker(t, Options{Clock: clock.now, Settings: settings(t, dir, append(keys, "tieredStorageLevel="+level)...)}))
 	}
-	send := func(body string) *protocol.Command {
+	send := func(body string) *codec.Command {
 		p.send("Timed", 0, body, "TIMER_DELAY_SEC", "60")
 		p.send("Delayed", 0, body, "DELAY", "1")
 		return p.ask(half("Paid", body, "UNIQ_KEY", body), nil)
@@ -50,7 +51,7 @@ func TestWaitingMessagesOutlastAbsentBucket(t *testing.T) {
 	arrived("new")
 	require.NotEmpty(t, p.pending("Delayed").Unknown, "unreadable messages may be pending")
 	require.Empty(t, p.pop(popRequest("P", "Jobs", time.Minute, 0)))
-	reset := request(protocol.RequestInvokeBrokerToResetOffset, "group", "P", "topic", "Jobs", "timestamp", "1", "isForce", "true")
+	reset := request(codec.RequestInvokeBrokerToResetOffset, "group", "P", "topic", "Jobs", "timestamp", "1", "isForce", "true")
 	require.Contains(t, p.refused(reset, protocol.ResponseSystemError), "DISABLE")
 
 	restart("NOT_IN_DISK")

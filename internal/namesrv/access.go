@@ -8,12 +8,13 @@ import (
 	"slices"
 
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 
 // denies returns the reason why the peer of c may not send req, which needs right. It returns nil if the peer may.
-func (n *NameServer) denies(c *remoting.Conn, right *acl.Right, req *protocol.Command) *acl.Refusal {
+func (n *NameServer) denies(c *remoting.Conn, right *acl.Right, req *codec.Command) *acl.Refusal {
 	if isExternal(c) {
 		return n.deniesExternal(c, right, req)
 	}
@@ -24,7 +25,7 @@ func (n *NameServer) denies(c *remoting.Conn, right *acl.Right, req *protocol.Co
 	switch {
 	case right.ForNodes():
 		return cfg.CheckNode(req, n.nonce(c))
-	case protocol.RequestCode(req.Code) == protocol.RequestGetRouteInfoByTopic && !n.users.Required():
+	case codec.RequestCode(req.Code) == codec.RequestGetRouteInfoByTopic && !n.users.Required():
 		return nil // the fast path: most requests are for routes
 	}
 
@@ -40,7 +41,7 @@ func (n *NameServer) denies(c *remoting.Conn, right *acl.Right, req *protocol.Co
 	switch {
 	case keys.Requires():
 		admins.Nodes = n.brokers
-	case slices.Contains(ofRoutes, protocol.RequestCode(req.Code)):
+	case slices.Contains(ofRoutes, codec.RequestCode(req.Code)):
 		admins.Nodes = n.routes.owners
 	}
 	no = admins.Check(right, req, c.RemoteAddr().Addr())
@@ -53,13 +54,13 @@ func (n *NameServer) denies(c *remoting.Conn, right *acl.Right, req *protocol.Co
 // ofRoutes lists the changes that tools may request from the host of a master, or of a member of a raft group, that
 // has shown no credentials. Its registration changes routes already. It gains no access to the users or the
 // configuration, and a slave gains nothing.
-var ofRoutes = []protocol.RequestCode{
-	protocol.RequestRegisterTopicInNameServer,
-	protocol.RequestDeleteTopicInNameServer,
-	protocol.RequestWipeWritePermOfBroker,
-	protocol.RequestAddWritePermOfBroker,
-	protocol.RequestPutKVConfig,
-	protocol.RequestDeleteKVConfig,
+var ofRoutes = []codec.RequestCode{
+	codec.RequestRegisterTopicInNameServer,
+	codec.RequestDeleteTopicInNameServer,
+	codec.RequestWipeWritePermOfBroker,
+	codec.RequestAddWritePermOfBroker,
+	codec.RequestPutKVConfig,
+	codec.RequestDeleteKVConfig,
 }
 
 // brokers returns the addresses of the registered brokers, on whose hosts tools run.
@@ -77,8 +78,8 @@ func (n *NameServer) nonce(c *remoting.Conn) string {
 }
 
 // answerNonce answers GET_NONCE. A broker signs the nonce with its requests, which binds them to this connection.
-func (n *NameServer) answerNonce(c *remoting.Conn, req *protocol.Command) *protocol.Command {
-	resp := protocol.NewResponse(req, protocol.ResponseSuccess, "")
+func (n *NameServer) answerNonce(c *remoting.Conn, req *codec.Command) *codec.Command {
+	resp := codec.NewResponse(req, protocol.ResponseSuccess, "")
 	resp.Add("nonce", n.nonce(c))
 	return resp
 }

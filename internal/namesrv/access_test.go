@@ -12,6 +12,7 @@ import (
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -29,17 +30,17 @@ func (f *fixture) dialFrom(addr string) *remoting.Conn {
 func TestOnlyNodesRegister(t *testing.T) {
 	f := newFixture(t, `innerClientAuthenticationCredentials={"accessKey":"nodes","secretKey":"s3cret"}`+"\n"+
 		`formerNodeCredentials={"accessKey":"nodes","secretKey":"0ld"}`, nil)
-	signed := func(key, secret, nonce string, req *protocol.Command) *protocol.Command {
+	signed := func(key, secret, nonce string, req *codec.Command) *codec.Command {
 		s := acl.NewSigner(auth.Credentials{AccessKey: key, SecretKey: secret})
 		s.Nonce = nonce
 		s.Sign(req)
 		return req
 	}
 	c := f.dialFrom("192.0.2.7")
-	nonce := call(t, c, request(protocol.RequestGetNonce, "")).GetString("nonce")
+	nonce := call(t, c, request(codec.RequestGetNonce, "")).GetString("nonce")
 	ours := signed("nodes", "s3cret", nonce, register("a", "a0"))
 	for name, tc := range map[string]struct {
-		req *protocol.Command
+		req *codec.Command
 		say string // "": it is taken
 	}{
 		"not signed":             {register("a", "a0"), "it does not prove that it belongs here"},
@@ -54,14 +55,14 @@ func TestOnlyNodesRegister(t *testing.T) {
 		require.Equal(t, tc.say != "", protocol.ResponseCode(resp.Code) == protocol.ResponseNoPermission, name)
 	}
 	require.NoError(t, call(t, c, signed("nodes", "s3cret", nonce, register("b", "192.0.2.7:10911"))).Err())
-	require.NoError(t, call(t, c, request(protocol.RequestUpdateNameServerConfig, "enableTopicList=false")).Err(), "from the host of a broker")
+	require.NoError(t, call(t, c, request(codec.RequestUpdateNameServerConfig, "enableTopicList=false")).Err(), "from the host of a broker")
 	again := call(t, f.dialFrom("192.0.2.8"), ours)
 	require.Equal(t, protocol.ResponseNoPermission.String(), protocol.ResponseCode(again.Code).String())
-	for _, gone := range []protocol.RequestCode{protocol.RequestUnregisterBroker, protocol.RequestBrokerHeartbeat} {
+	for _, gone := range []codec.RequestCode{codec.RequestUnregisterBroker, codec.RequestBrokerHeartbeat} {
 		require.Equal(t, int32(protocol.ResponseNoPermission), call(t, c, request(gone, "", "brokerName", "a", "brokerAddr", "a0", "clusterName", "c", "brokerId", "0")).Code)
 	}
 	require.Equal(t, protocol.ResponseSuccess, f.route(f.dial(), "A"), "who asks for routes needs no credentials")
-	require.NotContains(t, string(call(t, c, request(protocol.RequestGetNameServerConfig, "")).Body), "s3cret")
+	require.NotContains(t, string(call(t, c, request(codec.RequestGetNameServerConfig, "")).Body), "s3cret")
 }
 
 // Proves that a name server changes nothing for tools on other hosts, but for those of anonymousAdminFrom and of masters; and that a master
@@ -69,17 +70,17 @@ func TestOnlyNodesRegister(t *testing.T) {
 func TestStrangersChangeNothing(t *testing.T) {
 	f := newFixture(t, "", nil)
 	call(t, f.dialFrom("10.0.0.1"), register("a", "10.0.0.1:10911"))
-	changes := func() []*protocol.Command {
-		return []*protocol.Command{
-			request(protocol.RequestPutKVConfig, "", "namespace", "n", "key", "k", "value", "v"),
-			request(protocol.RequestWipeWritePermOfBroker, "", "brokerName", "a"),
-			request(protocol.RequestDeleteTopicInNameServer, "", "topic", "A"),
+	changes := func() []*codec.Command {
+		return []*codec.Command{
+			request(codec.RequestPutKVConfig, "", "namespace", "n", "key", "k", "value", "v"),
+			request(codec.RequestWipeWritePermOfBroker, "", "brokerName", "a"),
+			request(codec.RequestDeleteTopicInNameServer, "", "topic", "A"),
 		}
 	}
-	guarded := func() []*protocol.Command {
-		return []*protocol.Command{
-			request(protocol.RequestUpdateNameServerConfig, "enableTopicList=false"),
-			request(protocol.RequestAuthCreateUser, `{"password":"p","userType":"Super"}`, "username", "mallory"),
+	guarded := func() []*codec.Command {
+		return []*codec.Command{
+			request(codec.RequestUpdateNameServerConfig, "enableTopicList=false"),
+			request(codec.RequestAuthCreateUser, `{"password":"p","userType":"Super"}`, "username", "mallory"),
 		}
 	}
 	c := f.dialFrom("192.0.2.7")
@@ -89,7 +90,7 @@ func TestStrangersChangeNothing(t *testing.T) {
 		require.Contains(t, string(resp.Remark), "anonymousAdminFrom=192.0.2.7")
 	}
 	require.Equal(t, protocol.ResponseSuccess, f.route(c, "A"))
-	require.Equal(t, int32(protocol.ResponseSuccess), call(t, c, request(protocol.RequestGetBrokerClusterInfo, "")).Code)
+	require.Equal(t, int32(protocol.ResponseSuccess), call(t, c, request(codec.RequestGetBrokerClusterInfo, "")).Code)
 	call(t, f.dialFrom("10.0.0.2"), register("a", "10.0.0.2:10911", "brokerId", "7"))
 	call(t, f.dialFrom("10.0.0.3"), register("r", "10.0.0.3:10911", "brokerId", "2", "writeForwarding", "false"))
 	for _, req := range changes() {
@@ -116,7 +117,7 @@ func TestStrangersChangeNothing(t *testing.T) {
 func TestNodeSecretChanges(t *testing.T) {
 	f := newFixture(t, `innerClientAuthenticationCredentials={"accessKey":"node","secretKey":"right"}`, nil)
 	for secret, want := range map[string]protocol.ResponseCode{"wrong": protocol.ResponseNoPermission, "right": protocol.ResponseSuccess} {
-		req := request(protocol.RequestDeleteTopicInNameServer, "", "topic", "A")
+		req := request(codec.RequestDeleteTopicInNameServer, "", "topic", "A")
 		acl.NewSigner(auth.Credentials{AccessKey: "node", SecretKey: secret}).Sign(req)
 		require.EqualValues(t, want, call(t, f.dialFrom("192.0.2.7"), req).Code, secret)
 	}
@@ -126,8 +127,8 @@ func TestNodeSecretChanges(t *testing.T) {
 // request on.
 func TestAccessBeginsLater(t *testing.T) {
 	f := newFixture(t, "", nil)
-	on := func() *protocol.Command {
-		return request(protocol.RequestUpdateNameServerConfig, "authenticationEnabled=true")
+	on := func() *codec.Command {
+		return request(codec.RequestUpdateNameServerConfig, "authenticationEnabled=true")
 	}
 	require.Contains(t, string(call(t, f.dial(), on()).Remark), "no broker could register")
 	f.stop()
@@ -135,9 +136,9 @@ func TestAccessBeginsLater(t *testing.T) {
 	f = newFixture(t, `innerClientAuthenticationCredentials={"accessKey":"nodes","secretKey":"s3cret"}`, nil)
 	c := f.dial()
 	require.Contains(t, string(call(t, c, on()).Remark), "no super user")
-	require.NoError(t, call(t, c, request(protocol.RequestAuthCreateUser, `{"password":"r","userType":"Super"}`, "username", "root")).Err())
+	require.NoError(t, call(t, c, request(codec.RequestAuthCreateUser, `{"password":"r","userType":"Super"}`, "username", "root")).Err())
 	require.NoError(t, call(t, c, on()).Err())
-	require.Equal(t, int32(protocol.ResponseNoPermission), call(t, c, request(protocol.RequestGetBrokerClusterInfo, "")).Code)
+	require.Equal(t, int32(protocol.ResponseNoPermission), call(t, c, request(codec.RequestGetBrokerClusterInfo, "")).Code)
 }
 
 // Proves that a name server that requires users and has no super user says so when it starts, and when it makes the first one.

@@ -7,6 +7,7 @@ import (
 
 	"rmq/internal/server/reach"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -33,26 +34,26 @@ func (n *NameServer) admitHost(from netip.Addr) error {
 }
 
 // ofClients lists the queries by which clients and tools find brokers.
-var ofClients = []protocol.RequestCode{
-	protocol.RequestGetRouteInfoByTopic,
-	protocol.RequestGetBrokerClusterInfo,
-	protocol.RequestGetBrokerMemberGroup,
-	protocol.RequestGetAllTopicListFromNameServer,
-	protocol.RequestGetTopicsByCluster,
-	protocol.RequestGetSystemTopicListFromNS,
-	protocol.RequestGetUnitTopicList,
-	protocol.RequestGetHasUnitSubTopicList,
-	protocol.RequestGetHasUnitSubUnunitTopicList,
-	protocol.RequestGetKVConfig,
-	protocol.RequestGetKVListByNamespace,
-	protocol.RequestGetHealth,
+var ofClients = []codec.RequestCode{
+	codec.RequestGetRouteInfoByTopic,
+	codec.RequestGetBrokerClusterInfo,
+	codec.RequestGetBrokerMemberGroup,
+	codec.RequestGetAllTopicListFromNameServer,
+	codec.RequestGetTopicsByCluster,
+	codec.RequestGetSystemTopicListFromNS,
+	codec.RequestGetUnitTopicList,
+	codec.RequestGetHasUnitSubTopicList,
+	codec.RequestGetHasUnitSubUnunitTopicList,
+	codec.RequestGetKVConfig,
+	codec.RequestGetKVListByNamespace,
+	codec.RequestGetHealth,
 }
 
 // deniesAddress rejects a request that only the address of its sender could admit.
-func (n *NameServer) deniesAddress(c *remoting.Conn, cfg *Config, right *acl.Right, req *protocol.Command) *acl.Refusal {
+func (n *NameServer) deniesAddress(c *remoting.Conn, cfg *Config, right *acl.Right, req *codec.Command) *acl.Refusal {
 	from := c.RemoteAddr().Addr().Unmap()
-	code := protocol.RequestCode(req.Code)
-	if from.IsLoopback() || code == protocol.RequestGetNonce || cfg.Authentication && !right.ForNodes() {
+	code := codec.RequestCode(req.Code)
+	if from.IsLoopback() || code == codec.RequestGetNonce || cfg.Authentication && !right.ForNodes() {
 		return nil
 	}
 	err := n.admitHost(from)
@@ -76,7 +77,7 @@ func (n *NameServer) deniesAddress(c *remoting.Conn, cfg *Config, right *acl.Rig
 
 // audienceOf returns the addresses that a registering broker serves. Apache and earlier releases serve all, and are found from
 // outside if their address shows that they are meant to be.
-func audienceOf(req *protocol.Command, h *protocol.RegisterBrokerHeader) *reach.Policy {
+func audienceOf(req *codec.Command, h *codec.RegisterBrokerHeader) *reach.Policy {
 	var told acl.NodeConfig
 	if served := req.GetString(reach.Key); served != "" {
 		told.AnonymousClientsFrom = strings.Split(served, ";")

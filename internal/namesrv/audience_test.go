@@ -8,6 +8,7 @@ import (
 	"rmq/auth"
 	"rmq/internal/server/reach"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -19,20 +20,20 @@ func TestPublicAddressIsRejected(t *testing.T) {
 	require.NoError(t, call(t, f.dialFrom("10.0.0.1"), register("a", "10.0.0.1:10911", reach.Key, reach.Private)).Err())
 	far := f.dialFrom(publicHost)
 	for _, code := range SupportedCodes() {
-		if code != protocol.RequestGetNonce {
+		if code != codec.RequestGetNonce {
 			require.ErrorContains(t, call(t, far, request(code, "", "topic", "A")).Err(), "anonymousClientsFrom="+publicHost, code)
 		}
 	}
 	require.Equal(t, protocol.ResponseSuccess, f.route(f.dialFrom("172.17.0.1"), "A"))
 
-	require.NoError(t, call(t, f.dial(), request(protocol.RequestUpdateNameServerConfig, "anonymousClientsFrom=203.0.113.0/24")).Err())
+	require.NoError(t, call(t, f.dial(), request(codec.RequestUpdateNameServerConfig, "anonymousClientsFrom=203.0.113.0/24")).Err())
 	require.Equal(t, protocol.ResponseSuccess, f.route(far, "A"))
 	require.NoError(t, call(t, far, register("b", publicHost+":10911")).Err())
 }
 
 // Proves that the clients of a broker that was offered to all find it at a name server without a file, and register nothing there.
 func TestRoutesOfPublishedBroker(t *testing.T) {
-	for name, req := range map[string]*protocol.Command{
+	for name, req := range map[string]*codec.Command{
 		"by its keys":                      register("a", "10.0.0.1:10911", reach.Key, reach.Everyone),
 		"for this client":                  register("a", "10.0.0.1:10911", reach.Key, "private;203.0.113.0/24"),
 		"Apache's, at a public address":    register("a", "198.51.100.1:10911"),

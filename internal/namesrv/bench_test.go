@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -15,7 +16,7 @@ import (
 // them says so.
 func full(b *testing.B) (*RouteInfoManager, []byte) {
 	m := NewRouteInfoManager(slog.New(slog.DiscardHandler), time.Now)
-	body := &protocol.RegisterBrokerBody{TopicConfigSerializeWrapper: protocol.TopicConfigWrapper{TopicConfigTable: map[string]*protocol.TopicConfig{}}}
+	body := &codec.RegisterBrokerBody{TopicConfigSerializeWrapper: protocol.TopicConfigWrapper{TopicConfigTable: map[string]*protocol.TopicConfig{}}}
 	for i := range 10_000 {
 		name := fmt.Sprintf("orders-of-shop-%05d", i)
 		body.TopicConfigSerializeWrapper.TopicConfigTable[name] = protocol.NewTopicConfig(name, 8)
@@ -24,7 +25,7 @@ func full(b *testing.B) (*RouteInfoManager, []byte) {
 		_, err := m.Register(&Registration{Cluster: "c", Name: fmt.Sprintf("broker-%d", i), Addr: fmt.Sprintf("10.0.0.%d:10911", i), Topics: &body.TopicConfigSerializeWrapper, Owner: i})
 		require.NoError(b, err)
 	}
-	text, err := protocol.EncodeRegisterBroker(body, false)
+	text, err := codec.EncodeRegisterBroker(body, false)
 	require.NoError(b, err)
 	return m, text
 }
@@ -35,7 +36,7 @@ func BenchmarkRoute(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		r, ok := m.Route("orders-of-shop-00042")
-		if !ok || len(protocol.EncodeBody(&r)) == 0 {
+		if !ok || len(codec.EncodeBody(&r)) == 0 {
 			b.Fatal("no route")
 		}
 	}
@@ -46,7 +47,7 @@ func BenchmarkRegister(b *testing.B) {
 	m, text := full(b)
 	b.ReportAllocs()
 	for b.Loop() {
-		body, err := protocol.DecodeRegisterBroker(text, protocol.Version, false)
+		body, err := codec.DecodeRegisterBroker(text, codec.Version, false)
 		if err != nil {
 			b.Fatal(err)
 		}

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -21,12 +22,12 @@ func isExternal(c *remoting.Conn) bool {
 }
 
 // deniesExternal is denies for the external port, which answers only queries, whoever signs the request.
-func (n *NameServer) deniesExternal(c *remoting.Conn, right *acl.Right, req *protocol.Command) *acl.Refusal {
+func (n *NameServer) deniesExternal(c *remoting.Conn, right *acl.Right, req *codec.Command) *acl.Refusal {
 	needs, _ := right.Needs(nil, req) // the rights of changes name the cluster, which cannot fail
 	if right.ForNodes() || slices.ContainsFunc(needs, acl.Need.Changes) {
 		return &acl.Refusal{
 			Remark: fmt.Sprintf("externalListenPort takes no registrations and no changes: "+
-				"send %s to the listenPort of this name server", protocol.RequestCode(req.Code)),
+				"send %s to the listenPort of this name server", codec.RequestCode(req.Code)),
 			Why: "externalListenPort takes no registrations and no changes",
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"rmq/auth"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -47,13 +48,13 @@ func TestExternalAddresses(t *testing.T) {
 	}
 	translated := strings.NewReplacer("inside0:10911", "outside:20910", "inside1:10911", "outside:20911", "inside2:10911", "outside:20912")
 	for _, c := range []struct {
-		req *protocol.Command
+		req *codec.Command
 		has string
 	}{
-		{request(protocol.RequestGetRouteInfoByTopic, "", "topic", "A"), `{"0":"inside2:10911"},"brokerName":"~2~a"`},
-		{request(protocol.RequestGetBrokerClusterInfo, ""), "inside2"},
-		{request(protocol.RequestGetBrokerMemberGroup, "", "clusterName", "c", "brokerName", "a"), "inside2"},
-		{request(protocol.RequestGetSystemTopicListFromNS, ""), "inside0"},
+		{request(codec.RequestGetRouteInfoByTopic, "", "topic", "A"), `{"0":"inside2:10911"},"brokerName":"~2~a"`},
+		{request(codec.RequestGetBrokerClusterInfo, ""), "inside2"},
+		{request(codec.RequestGetBrokerMemberGroup, "", "clusterName", "c", "brokerName", "a"), "inside2"},
+		{request(codec.RequestGetSystemTopicListFromNS, ""), "inside0"},
 	} {
 		// The external port comes first: a translation must not change the tables.
 		outside := string(call(t, f.dialExternal("192.0.2.7"), c.req).Body)
@@ -63,7 +64,7 @@ func TestExternalAddresses(t *testing.T) {
 	}
 
 	const internal = `"internalAddrs":{"0":"inside0:10911","1":"inside1:10911","2":"inside2:10911"}`
-	for _, code := range []protocol.RequestCode{protocol.RequestGetRouteInfoByTopic, protocol.RequestGetBrokerClusterInfo} {
+	for _, code := range []codec.RequestCode{codec.RequestGetRouteInfoByTopic, codec.RequestGetBrokerClusterInfo} {
 		req := request(code, "", "topic", "A", "internalAddrs", "true")
 		require.Contains(t, string(call(t, f.dialExternal("192.0.2.7"), req).Body), internal)
 		require.NotContains(t, string(call(t, f.dial(), req).Body), "internalAddrs")
@@ -104,7 +105,7 @@ func TestBrokerWithoutExternalAddress(t *testing.T) {
 		{"", "inside:10911", 1, 2},
 	} {
 		call(t, brokers, register("a", "inside:10911", "externalAddress", step.external))
-		route := call(t, outside, request(protocol.RequestGetRouteInfoByTopic, "", "topic", "A"))
+		route := call(t, outside, request(codec.RequestGetRouteInfoByTopic, "", "topic", "A"))
 		require.Contains(t, string(route.Body), step.want)
 		require.EqualValues(t, step.count, counted())
 		require.Equal(t, step.warnings, strings.Count(log.String(), "broker has no external address"))
@@ -167,21 +168,21 @@ func TestExternalPortHidesAddresses(t *testing.T) {
 	f := newFixture(t, externalPort+`innerClientAuthenticationCredentials={"accessKey":"node","secretKey":"secret"}
 authenticationEnabled=true
 authorizationEnabled=true`, nil)
-	signed := func(name string, req *protocol.Command) *protocol.Command {
+	signed := func(name string, req *codec.Command) *codec.Command {
 		acl.NewSigner(auth.Credentials{AccessKey: name, SecretKey: "secret"}).Sign(req)
 		return req
 	}
-	for _, req := range []*protocol.Command{
+	for _, req := range []*codec.Command{
 		register("a", "a0"),
-		request(protocol.RequestAuthCreateUser, `{"password":"secret","userType":"Normal"}`, "username", "shop"),
-		request(protocol.RequestAuthCreateACL, `{"policies":[{"entries":[
+		request(codec.RequestAuthCreateUser, `{"password":"secret","userType":"Normal"}`, "username", "shop"),
+		request(codec.RequestAuthCreateACL, `{"policies":[{"entries":[
 			{"resource":"Topic:A","actions":["Pub"],"decision":"Allow","sourceIps":["10.0.0.0/8"]},
 			{"resource":"Topic:B","actions":["Pub"],"decision":"Allow"}]}]}`, "subject", "User:shop"),
 	} {
 		require.NoError(t, call(t, f.dial(), signed("node", req)).Err())
 	}
-	route := func(topic string) *protocol.Command {
-		return request(protocol.RequestGetRouteInfoByTopic, "", "topic", topic)
+	route := func(topic string) *codec.Command {
+		return request(codec.RequestGetRouteInfoByTopic, "", "topic", topic)
 	}
 	outside := f.dialExternal("10.0.0.9")
 	require.NoError(t, call(t, f.dialFrom("10.0.0.9"), signed("shop", route("A"))).Err())

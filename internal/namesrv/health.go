@@ -8,6 +8,7 @@ import (
 
 	"rmq/internal/base/run"
 	"rmq/internal/server/health"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -51,7 +52,7 @@ func (n *NameServer) probe(ctx context.Context) error {
 	}
 }
 
-func (n *NameServer) answerHealth(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+func (n *NameServer) answerHealth(c *remoting.Conn, req *codec.Command) *codec.Command {
 	body, err := json.Marshal(health.Report{
 		Time:       time.Now(),
 		Conditions: n.conditions(),
@@ -66,9 +67,9 @@ func (n *NameServer) answerHealth(c *remoting.Conn, req *protocol.Command) *prot
 	return resp
 }
 
-func (n *NameServer) forgetBroker(c *remoting.Conn, req *protocol.Command, h *health.ForgetHeader) *protocol.Command {
+func (n *NameServer) forgetBroker(c *remoting.Conn, req *codec.Command, h *health.ForgetHeader) *codec.Command {
 	if !n.routes.forget(h.Broker) {
-		return protocol.NewResponse(req, protocol.ResponseQueryNotFound, "no such broker has left this name server")
+		return codec.NewResponse(req, protocol.ResponseQueryNotFound, "no such broker has left this name server")
 	}
 	n.log.Info("departed broker forgotten", "broker", h.Broker, "by", c.RemoteAddr())
 	return succeed(req, nil, nil)

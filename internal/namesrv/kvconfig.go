@@ -10,7 +10,7 @@ import (
 
 	"rmq/internal/base/vfs"
 	"rmq/internal/disk/bakfile"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // OrderNamespace maps a topic to the order of its queues, in the form "broker:queues;broker:queues".
@@ -50,7 +50,7 @@ func LoadKVConfig(fsys vfs.FS, path string, log *slog.Logger) (*KVConfigManager,
 	var f kvFile
 	l, err := bakfile.Load(fsys, path, func(text []byte) error {
 		f = kvFile{}
-		return protocol.DecodeBody(text, &f)
+		return codec.DecodeBody(text, &f)
 	})
 	if err != nil {
 		return nil, err

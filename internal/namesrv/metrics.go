@@ -7,6 +7,7 @@ import (
 
 	"rmq/internal/server/certs"
 	"rmq/internal/server/health"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -26,10 +27,10 @@ func newMetrics() *metrics {
 }
 
 // served counts an answered request. Unsupported codes share one label, so that peers cannot add series.
-func (m *metrics) served(req, resp *protocol.Command) {
+func (m *metrics) served(req, resp *codec.Command) {
 	code := "unknown"
-	if _, ok := processors[protocol.RequestCode(req.Code)]; ok {
-		code = protocol.RequestCode(req.Code).String()
+	if _, ok := processors[codec.RequestCode(req.Code)]; ok {
+		code = codec.RequestCode(req.Code).String()
 	}
 	answer := protocol.ResponseCode(resp.Code).String()
 	m.requests.WithLabelValues(code, answer).Inc()

@@ -22,6 +22,7 @@ import (
 	"rmq/internal/server/reach"
 	"rmq/internal/server/witness"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -88,8 +89,8 @@ type NameServer struct {
 // job is a request that waits for the disk.
 type job struct {
 	conn  *remoting.Conn
-	req   *protocol.Command
-	audit func(resp *protocol.Command) // nil: it is not logged
+	req   *codec.Command
+	audit func(resp *codec.Command) // nil: it is not logged
 }
 
 // Start makes a name server that listens. It runs until [NameServer.Shutdown]. Errors: the address is
@@ -297,18 +298,18 @@ func (n *NameServer) writeBatch(batch []job) {
 	}
 
 	for _, j := range batch {
-		code := protocol.RequestCode(j.req.Code)
-		if code == protocol.RequestUpdateNameServerConfig {
+		code := codec.RequestCode(j.req.Code)
+		if code == codec.RequestUpdateNameServerConfig {
 			// Requests take effect in the order of their arrival, so write the earlier pairs first.
 			flush()
 			n.configure(j)
 			continue
 		}
-		if code == protocol.RequestWipeWritePermOfBroker || code == protocol.RequestAddWritePermOfBroker {
+		if code == codec.RequestWipeWritePermOfBroker || code == codec.RequestAddWritePermOfBroker {
 			n.passOn(j)
 			continue
 		}
-		if code >= protocol.RequestAuthCreateUser {
+		if code >= codec.RequestAuthCreateUser {
 			flush()
 			n.answerLate(j, n.answerUsers(j.conn, j.req))
 			continue
@@ -336,16 +337,16 @@ func (n *NameServer) configure(j job) {
 }
 
 // done returns the answer to a request that ended with err, which may be nil.
-func (n *NameServer) done(req *protocol.Command, err error) *protocol.Command {
+func (n *NameServer) done(req *codec.Command, err error) *codec.Command {
 	if err != nil {
-		n.log.Error("a request failed", "request", protocol.RequestCode(req.Code), "err", err)
+		n.log.Error("a request failed", "request", codec.RequestCode(req.Code), "err", err)
 		return refuse(req, err)
 	}
-	return protocol.NewResponse(req, protocol.ResponseSuccess, "")
+	return codec.NewResponse(req, protocol.ResponseSuccess, "")
 }
 
 // answerLate sends the answer to a job from the writer's goroutine.
-func (n *NameServer) answerLate(j job, resp *protocol.Command) {
+func (n *NameServer) answerLate(j job, resp *codec.Command) {
 	if j.audit != nil {
 		j.audit(resp)
 	}
@@ -356,7 +357,7 @@ func (n *NameServer) answerLate(j job, resp *protocol.Command) {
 }
 
 // later queues a request for the writer, or refuses it if the queue is full.
-func (n *NameServer) later(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+func (n *NameServer) later(c *remoting.Conn, req *codec.Command) *codec.Command {
 	n.metrics.waiting.Add(1)
 	j := job{
 		conn:  c,
@@ -371,7 +372,7 @@ func (n *NameServer) later(c *remoting.Conn, req *protocol.Command) *protocol.Co
 		remark := fmt.Sprintf(
 			"[REJECTREQUEST]%d changes wait for the disk, the most is defaultThreadPoolQueueCapacity: try again",
 			cap(n.jobs))
-		return protocol.NewResponse(req, protocol.ResponseSystemBusy, remark)
+		return codec.NewResponse(req, protocol.ResponseSystemBusy, remark)
 	}
 }
 
@@ -386,9 +387,9 @@ func (h *handler) Opened(c *remoting.Conn) {
 	c.SetState(&session{user: user})
 }
 
-func (h *handler) Serve(c *remoting.Conn, req *protocol.Command) {
+func (h *handler) Serve(c *remoting.Conn, req *codec.Command) {
 	n := (*NameServer)(h)
-	r, ok := processors[protocol.RequestCode(req.Code)]
+	r, ok := processors[codec.RequestCode(req.Code)]
 	if !ok {
 		r.process = (*NameServer).unsupported
 	}
@@ -402,7 +403,7 @@ func (h *handler) Serve(c *remoting.Conn, req *protocol.Command) {
 	// Route requests are by far the most frequent, and are not audited.
 	s := c.State().(*session)
 	s.audit = nil
-	if protocol.RequestCode(req.Code) != protocol.RequestGetRouteInfoByTopic {
+	if codec.RequestCode(req.Code) != codec.RequestGetRouteInfoByTopic {
 		s.audit = s.user.Audit(n.log, &r.right, c.RemoteAddr(), req)
 	}
 
@@ -416,14 +417,14 @@ func (h *handler) Serve(c *remoting.Conn, req *protocol.Command) {
 }
 
 // deny refuses a request whose sender may not send it.
-func (n *NameServer) deny(c *remoting.Conn, req *protocol.Command, no *acl.Refusal) {
+func (n *NameServer) deny(c *remoting.Conn, req *codec.Command, no *acl.Refusal) {
 	denial := c.RemoteAddr().Addr().String() + no.Remark
 	if n.denials.Due(denial) {
 		n.log.Warn("access denied",
-			"request", protocol.RequestCode(req.Code), "peer", c.RemoteAddr(),
+			"request", codec.RequestCode(req.Code), "peer", c.RemoteAddr(),
 			"broker", req.GetString("brokerName"), "why", no.Why)
 	}
-	resp := protocol.NewResponse(req, protocol.ResponseNoPermission, no.Remark)
+	resp := codec.NewResponse(req, protocol.ResponseNoPermission, no.Remark)
 	n.metrics.served(req, resp)
 	c.Reply(req, resp)
 }

@@ -22,6 +22,7 @@ import (
 	"rmq/internal/base/vfs"
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -79,8 +80,8 @@ func (f *fixture) dial() *remoting.Conn {
 }
 
 // request makes a request of code with pairs of field names and values.
-func request(code protocol.RequestCode, body string, pairs ...string) *protocol.Command {
-	req := protocol.NewRequest(code)
+func request(code codec.RequestCode, body string, pairs ...string) *codec.Command {
+	req := codec.NewRequest(code)
 	for i := 0; i < len(pairs); i += 2 {
 		req.Add(pairs[i], pairs[i+1])
 	}
@@ -88,26 +89,26 @@ func request(code protocol.RequestCode, body string, pairs ...string) *protocol.
 	return req
 }
 
-func call(t *testing.T, c *remoting.Conn, req *protocol.Command) *protocol.Command {
+func call(t *testing.T, c *remoting.Conn, req *codec.Command) *codec.Command {
 	resp, err := c.Call(t.Context(), req)
 	require.NoError(t, err)
 	return resp
 }
 
 // register is a full registration of a master with topics A and B.
-func register(name, addr string, pairs ...string) *protocol.Command {
-	return request(protocol.RequestRegisterBroker,
+func register(name, addr string, pairs ...string) *codec.Command {
+	return request(codec.RequestRegisterBroker,
 		`{"filterServerList":[],"topicConfigSerializeWrapper":{"dataVersion":{"counter":1,"stateVersion":0,"timestamp":1},"topicConfigTable":{"A":{"topicName":"A","readQueueNums":8,"writeQueueNums":8,"perm":6},"B":{"topicName":"B","readQueueNums":4,"writeQueueNums":4,"perm":7}}}}`,
 		append([]string{"brokerName", name, "brokerAddr", addr, "clusterName", "c", "haServerAddr", addr + "1", "brokerId", "0", "compressed", "false", "bodyCrc32", "0"}, pairs...)...)
 }
 
 func (f *fixture) route(c *remoting.Conn, topic string) protocol.ResponseCode {
-	return protocol.ResponseCode(call(f.t, c, request(protocol.RequestGetRouteInfoByTopic, "", "topic", topic)).Code)
+	return protocol.ResponseCode(call(f.t, c, request(codec.RequestGetRouteInfoByTopic, "", "topic", topic)).Code)
 }
 
 // Proves what each request of a name server is answered, in both header encodings.
 func TestRequests(t *testing.T) {
-	codes := map[string]protocol.RequestCode{"NO_SUCH_REQUEST": 999}
+	codes := map[string]codec.RequestCode{"NO_SUCH_REQUEST": 999}
 	for _, c := range SupportedCodes() {
 		codes[c.String()] = c
 	}
@@ -139,7 +140,7 @@ func TestRequests(t *testing.T) {
 }
 
 // say1 is an answer in words: code, remark, fields, body.
-func say1(resp *protocol.Command) string {
+func say1(resp *codec.Command) string {
 	var b strings.Builder
 	b.WriteString(protocol.ResponseCode(resp.Code).String())
 	if len(resp.Remark) > 0 {
@@ -159,14 +160,14 @@ func say1(resp *protocol.Command) string {
 func TestRegistrationForms(t *testing.T) {
 	f := newFixture(t, "", nil)
 	c := f.dial()
-	body := &protocol.RegisterBrokerBody{TopicConfigSerializeWrapper: protocol.TopicConfigWrapper{
+	body := &codec.RegisterBrokerBody{TopicConfigSerializeWrapper: protocol.TopicConfigWrapper{
 		TopicConfigTable: map[string]*protocol.TopicConfig{"A": protocol.NewTopicConfig("A", 8), "B": protocol.NewTopicConfig("B", 4)},
 		DataVersion:      protocol.DataVersion{Counter: 7, Timestamp: 9},
 	}}
-	packed, err := protocol.EncodeRegisterBroker(body, true)
+	packed, err := codec.EncodeRegisterBroker(body, true)
 	require.NoError(t, err)
-	bare := protocol.EncodeBody(&body.TopicConfigSerializeWrapper)
-	crc := func(b []byte) string { return strings.TrimSpace(string(protocol.EncodeBody(protocol.BodyCRC(b)))) }
+	bare := codec.EncodeBody(&body.TopicConfigSerializeWrapper)
+	crc := func(b []byte) string { return strings.TrimSpace(string(codec.EncodeBody(codec.BodyCRC(b)))) }
 
 	for _, form := range []struct {
 		version         int32
@@ -174,9 +175,9 @@ func TestRegistrationForms(t *testing.T) {
 		body            []byte
 		topics          int
 	}{
-		{protocol.Version, "true", crc(packed), packed, 2},
+		{codec.Version, "true", crc(packed), packed, 2},
 		{0, "false", "0", bare, 2},
-		{protocol.Version, "false", "0", nil, 0},
+		{codec.Version, "false", "0", nil, 0},
 	} {
 		req := register("a", "a0")
 		for _, key := range []string{"compressed", "bodyCrc32"} {
@@ -187,7 +188,7 @@ func TestRegistrationForms(t *testing.T) {
 		req.Version, req.Body = form.version, form.body
 		require.Equal(t, "SUCCESS\n", say1(call(t, c, req)))
 		require.Len(t, f.n.routes.Topics(), form.topics)
-		call(t, c, request(protocol.RequestUnregisterBroker, "", "brokerName", "a", "brokerAddr", "a0", "clusterName", "c", "brokerId", "0"))
+		call(t, c, request(codec.RequestUnregisterBroker, "", "brokerName", "a", "brokerAddr", "a0", "clusterName", "c", "brokerId", "0"))
 	}
 	req := register("a", "a0")
 	req.Remove("bodyCrc32")
@@ -251,7 +252,7 @@ func TestSilence(t *testing.T) {
 		require.Equal(t, []string{"a", "v"}, brokers())
 		<-quick.Done()
 		time.Sleep(100 * time.Second)
-		call(t, alive, request(protocol.RequestBrokerHeartbeat, "", "brokerName", "v", "brokerAddr", "v0", "clusterName", "c"))
+		call(t, alive, request(codec.RequestBrokerHeartbeat, "", "brokerName", "v", "brokerAddr", "v0", "clusterName", "c"))
 		time.Sleep(4 * time.Second)
 		require.Equal(t, []string{"a", "v"}, brokers())
 		time.Sleep(6 * time.Second)
@@ -282,7 +283,7 @@ func TestNeedWait(t *testing.T) {
 		f := newFixture(t, "needWaitForService=true\nwaitSecondsForService=45", nil)
 		c := f.dial()
 		call(t, c, register("a", "a0"))
-		require.Equal(t, "SYSTEM_ERROR: name server not ready\n", say1(call(t, c, request(protocol.RequestGetRouteInfoByTopic, "", "topic", "A"))))
+		require.Equal(t, "SYSTEM_ERROR: name server not ready\n", say1(call(t, c, request(codec.RequestGetRouteInfoByTopic, "", "topic", "A"))))
 		require.Equal(t, []string{"waiting for brokers for another 45s (needWaitForService)"}, f.n.Ready())
 		time.Sleep(45 * time.Second)
 		require.Equal(t, protocol.ResponseSuccess, f.route(c, "A"))
@@ -325,14 +326,14 @@ func TestOnewayAndNonsense(t *testing.T) {
 		require.NoError(t, c.Oneway(register("a", "a0")))
 		synctest.Wait()
 		require.Equal(t, protocol.ResponseSuccess, f.route(c, "A"))
-		require.NoError(t, c.Oneway(request(protocol.RequestPutKVConfig, "", "namespace", "n", "key", "k", "value", "v")))
+		require.NoError(t, c.Oneway(request(codec.RequestPutKVConfig, "", "namespace", "n", "key", "k", "value", "v")))
 		synctest.Wait()
 		_, ok := f.n.kv.Get("n", "k")
 		require.True(t, ok)
 		for _, code := range SupportedCodes() {
 			for _, body := range []string{"", "{", "[1,2", "\x00\xff", `{"topicConfigSerializeWrapper":{"topicConfigTable":{"A":null}}}`} {
 				req := request(code, body)
-				if protocol.RequestCode(req.Code) == protocol.RequestRegisterBroker {
+				if codec.RequestCode(req.Code) == codec.RequestRegisterBroker {
 					req = register("b", "b0")
 					req.Body = []byte(body)
 				}
@@ -350,15 +351,15 @@ func TestOrderConfig(t *testing.T) {
 	c := f.dial()
 	order := func() string {
 		var r protocol.TopicRouteData
-		resp := call(t, c, request(protocol.RequestGetRouteInfoByTopic, "", "topic", "A"))
-		require.NoError(t, protocol.DecodeBody(resp.Body, &r))
+		resp := call(t, c, request(codec.RequestGetRouteInfoByTopic, "", "topic", "A"))
+		require.NoError(t, codec.DecodeBody(resp.Body, &r))
 		return r.OrderTopicConf
 	}
 	require.Equal(t, "SUCCESS\n", say1(call(t, c, register("a", "a0"))))
-	call(t, c, request(protocol.RequestPutKVConfig, "", "namespace", OrderNamespace, "key", "A", "value", "a:4"))
+	call(t, c, request(codec.RequestPutKVConfig, "", "namespace", OrderNamespace, "key", "A", "value", "a:4"))
 	require.Equal(t, "SUCCESS\n"+`{"table":{"A":"a:4"}}`+"\n", say1(call(t, c, register("a", "a0"))))
 	require.Empty(t, order())
-	require.Equal(t, "SUCCESS\n", say1(call(t, c, request(protocol.RequestUpdateNameServerConfig, "orderMessageEnable=true\nreturnOrderTopicConfigToBroker=false"))))
+	require.Equal(t, "SUCCESS\n", say1(call(t, c, request(codec.RequestUpdateNameServerConfig, "orderMessageEnable=true\nreturnOrderTopicConfigToBroker=false"))))
 	require.Equal(t, "a:4", order())
 	require.Equal(t, "SUCCESS\n", say1(call(t, c, register("a", "a0"))))
 }
@@ -375,14 +376,14 @@ func TestUpdateConfig(t *testing.T) {
 	f.n.changed = func(c *Config) { heard = append(heard, c.LogLevel) }
 	c := f.dial()
 	update := func(text string) string {
-		return say1(call(t, c, request(protocol.RequestUpdateNameServerConfig, text)))
+		return say1(call(t, c, request(codec.RequestUpdateNameServerConfig, text)))
 	}
 	require.Equal(t, "SUCCESS\n", update("enableTopicList=false\nlogLevel=DEBUG\n"))
 	require.Equal(t, "# mine\nenableTopicList=false\nlistenPort=9876\nlogLevel=DEBUG\n", fileText(t, f.fs, "/n.conf"))
 	require.Equal(t, "# mine\nenableTopicList=true\nlistenPort=9876\n", fileText(t, f.fs, "/n.conf.bak"))
 	require.Equal(t, []string{"DEBUG"}, heard)
-	require.Equal(t, "SYSTEM_ERROR: disable\n", say1(call(t, c, request(protocol.RequestGetUnitTopicList, ""))))
-	body := string(call(t, c, request(protocol.RequestGetNameServerConfig, "")).Body)
+	require.Equal(t, "SYSTEM_ERROR: disable\n", say1(call(t, c, request(codec.RequestGetUnitTopicList, ""))))
+	body := string(call(t, c, request(codec.RequestGetNameServerConfig, "")).Body)
 	require.Contains(t, body, "\nlogLevel=DEBUG\n")
 	require.NotContains(t, body, "#")
 	_, _, err := load(body)
@@ -420,7 +421,7 @@ func TestSlowDisk(t *testing.T) {
 		answers := make(chan string, 10)
 		for i := range 5 {
 			err := c.Start(&remoting.Call{
-				Request: request(protocol.RequestPutKVConfig, "", "namespace", "n", "key", string(rune('a'+i)), "value", "v"),
+				Request: request(codec.RequestPutKVConfig, "", "namespace", "n", "key", string(rune('a'+i)), "value", "v"),
 				Timeout: time.Minute,
 				Done: func(call *remoting.Call) {
 					require.NoError(t, call.Err)
@@ -442,7 +443,7 @@ func TestSlowDisk(t *testing.T) {
 
 		// A change that the disk refuses is answered with why, and not kept.
 		faulty.Add(vfstest.Rule{Op: vfs.OpCreate, Nth: 1, Err: syscall.ENOSPC})
-		require.Contains(t, say1(call(t, c, request(protocol.RequestDeleteKVConfig, "", "namespace", "n", "key", "a"))), "no space left on device")
+		require.Contains(t, say1(call(t, c, request(codec.RequestDeleteKVConfig, "", "namespace", "n", "key", "a"))), "no space left on device")
 		require.Len(t, f.n.kv.Namespace("n"), 4)
 		f.stop()
 	})
@@ -460,7 +461,7 @@ func TestShutdown(t *testing.T) {
 			c := f.dial()
 			answer := make(chan error, 1)
 			require.NoError(t, c.Start(&remoting.Call{
-				Request: request(protocol.RequestPutKVConfig, "", "namespace", "n", "key", "k", "value", "v"),
+				Request: request(codec.RequestPutKVConfig, "", "namespace", "n", "key", "k", "value", "v"),
 				Timeout: time.Hour, Done: func(call *remoting.Call) { answer <- call.Err },
 			}))
 			c.Flush()
@@ -538,9 +539,9 @@ func TestMetrics(t *testing.T) {
 func TestCarelessClients(t *testing.T) {
 	f := newFixture(t, "frameMaxLength=65536\nmaxRequestsPerSecond=1", nil)
 	c := f.dial()
-	var resp *protocol.Command
+	var resp *codec.Command
 	require.Eventually(t, func() bool {
-		resp = call(t, c, request(protocol.RequestGetRouteInfoByTopic, "", "topic", "A"))
+		resp = call(t, c, request(codec.RequestGetRouteInfoByTopic, "", "topic", "A"))
 		return resp.Code == int32(protocol.ResponseSystemBusy)
 	}, time.Minute, time.Microsecond)
 	require.Contains(t, string(resp.Remark), "more than 1 requests per second")
@@ -552,7 +553,7 @@ func TestCarelessClients(t *testing.T) {
 	defer here.Close()
 	require.ErrorContains(t, f.n.server.ServeConn(there, "pipe"), "maxConnectionsPerAddress")
 
-	_, err = c.Call(t.Context(), request(protocol.RequestPutKVConfig, strings.Repeat("x", 65536)))
+	_, err = c.Call(t.Context(), request(codec.RequestPutKVConfig, strings.Repeat("x", 65536)))
 	require.ErrorIs(t, err, remoting.ErrClosed)
 	stats := f.n.server.Stats()
 	require.Equal(t, []bool{true, true, true}, []bool{stats.RefusedRequests > 0, stats.RefusedConns == 1, stats.RefusedFrames == 1})

@@ -16,19 +16,20 @@ import (
 	"rmq/internal/server/health"
 	"rmq/internal/server/witness"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/internal/wire/retire"
 	"rmq/remoting/protocol"
 )
 
 // processor answers one kind of request, on the goroutine that reads c. It returns nil if the answer comes later.
-type processor func(n *NameServer, c *remoting.Conn, req *protocol.Command) *protocol.Command
+type processor func(n *NameServer, c *remoting.Conn, req *codec.Command) *codec.Command
 
 // parsed makes a processor that decodes the request's header and passes it to f.
-func parsed[H any](f func(n *NameServer, c *remoting.Conn, req *protocol.Command, h *H) *protocol.Command) processor {
-	return func(n *NameServer, c *remoting.Conn, req *protocol.Command) *protocol.Command {
+func parsed[H any](f func(n *NameServer, c *remoting.Conn, req *codec.Command, h *H) *codec.Command) processor {
+	return func(n *NameServer, c *remoting.Conn, req *codec.Command) *codec.Command {
 		var h H
-		if err := protocol.DecodeExt(req, &h); err != nil {
+		if err := codec.DecodeExt(req, &h); err != nil {
 			return refuse(req, err)
 		}
 		return f(n, c, req, &h)
@@ -43,84 +44,84 @@ type row struct {
 
 // processors are all requests that a name server answers
 // (org.apache.rocketmq.namesrv.processor.DefaultRequestProcessor, ClientRequestProcessor).
-var processors = map[protocol.RequestCode]row{
-	protocol.RequestRegisterBroker:       {acl.Node, parsed((*NameServer).registerBroker)},
-	protocol.RequestUnregisterBroker:     {acl.Node, parsed((*NameServer).unregisterBroker)},
-	protocol.RequestQueryDataVersion:     {acl.Node, parsed((*NameServer).queryDataVersion)},
-	protocol.RequestBrokerHeartbeat:      {acl.Node, parsed((*NameServer).brokerHeartbeat)},
-	protocol.RequestPollWitness:          {acl.Node, parsed((*NameServer).pollWitness)},
-	protocol.RequestClaimTicket:          {acl.Node, parsed((*NameServer).claimTicket)},
-	protocol.RequestGetNonce:             {acl.Anyone, (*NameServer).answerNonce},
-	protocol.RequestGetBrokerMemberGroup: {acl.Cluster(acl.Get), parsed((*NameServer).brokerMemberGroup)},
+var processors = map[codec.RequestCode]row{
+	codec.RequestRegisterBroker:       {acl.Node, parsed((*NameServer).registerBroker)},
+	codec.RequestUnregisterBroker:     {acl.Node, parsed((*NameServer).unregisterBroker)},
+	codec.RequestQueryDataVersion:     {acl.Node, parsed((*NameServer).queryDataVersion)},
+	codec.RequestBrokerHeartbeat:      {acl.Node, parsed((*NameServer).brokerHeartbeat)},
+	codec.RequestPollWitness:          {acl.Node, parsed((*NameServer).pollWitness)},
+	codec.RequestClaimTicket:          {acl.Node, parsed((*NameServer).claimTicket)},
+	codec.RequestGetNonce:             {acl.Anyone, (*NameServer).answerNonce},
+	codec.RequestGetBrokerMemberGroup: {acl.Cluster(acl.Get), parsed((*NameServer).brokerMemberGroup)},
 
-	protocol.RequestGetRouteInfoByTopic:           {acl.Topic("topic", acl.Route), parsed((*NameServer).routeInfo)},
-	protocol.RequestGetBrokerClusterInfo:          {acl.Cluster(acl.Get), (*NameServer).clusterInfo},
-	protocol.RequestGetAllTopicListFromNameServer: {acl.Cluster(acl.Get | acl.List), (*NameServer).allTopics},
-	protocol.RequestGetTopicsByCluster:            {acl.Cluster(acl.Get | acl.List), parsed((*NameServer).topicsByCluster)},
-	protocol.RequestGetSystemTopicListFromNS:      {acl.Cluster(acl.Get | acl.List), (*NameServer).systemTopics},
-	protocol.RequestGetUnitTopicList:              {acl.Cluster(acl.Get | acl.List), (*NameServer).unitTopics},
-	protocol.RequestGetHasUnitSubTopicList:        {acl.Cluster(acl.Get | acl.List), (*NameServer).unitSubTopics},
-	protocol.RequestGetHasUnitSubUnunitTopicList:  {acl.Cluster(acl.Get | acl.List), (*NameServer).ordinaryUnitSubTopics},
-	protocol.RequestRegisterTopicInNameServer:     {acl.Cluster(acl.Update), parsed((*NameServer).registerTopic)},
-	protocol.RequestDeleteTopicInNameServer:       {acl.Cluster(acl.Update), parsed((*NameServer).deleteTopic)},
-	protocol.RequestWipeWritePermOfBroker:         {acl.Cluster(acl.Update), parsed((*NameServer).setWritePerm)},
-	protocol.RequestAddWritePermOfBroker:          {acl.Cluster(acl.Update), parsed((*NameServer).setWritePerm)},
+	codec.RequestGetRouteInfoByTopic:           {acl.Topic("topic", acl.Route), parsed((*NameServer).routeInfo)},
+	codec.RequestGetBrokerClusterInfo:          {acl.Cluster(acl.Get), (*NameServer).clusterInfo},
+	codec.RequestGetAllTopicListFromNameServer: {acl.Cluster(acl.Get | acl.List), (*NameServer).allTopics},
+	codec.RequestGetTopicsByCluster:            {acl.Cluster(acl.Get | acl.List), parsed((*NameServer).topicsByCluster)},
+	codec.RequestGetSystemTopicListFromNS:      {acl.Cluster(acl.Get | acl.List), (*NameServer).systemTopics},
+	codec.RequestGetUnitTopicList:              {acl.Cluster(acl.Get | acl.List), (*NameServer).unitTopics},
+	codec.RequestGetHasUnitSubTopicList:        {acl.Cluster(acl.Get | acl.List), (*NameServer).unitSubTopics},
+	codec.RequestGetHasUnitSubUnunitTopicList:  {acl.Cluster(acl.Get | acl.List), (*NameServer).ordinaryUnitSubTopics},
+	codec.RequestRegisterTopicInNameServer:     {acl.Cluster(acl.Update), parsed((*NameServer).registerTopic)},
+	codec.RequestDeleteTopicInNameServer:       {acl.Cluster(acl.Update), parsed((*NameServer).deleteTopic)},
+	codec.RequestWipeWritePermOfBroker:         {acl.Cluster(acl.Update), parsed((*NameServer).setWritePerm)},
+	codec.RequestAddWritePermOfBroker:          {acl.Cluster(acl.Update), parsed((*NameServer).setWritePerm)},
 
-	protocol.RequestAuthCreateUser: {acl.SuperUser, (*NameServer).later},
-	protocol.RequestAuthUpdateUser: {acl.SuperUser, (*NameServer).later},
-	protocol.RequestAuthDeleteUser: {acl.SuperUser, (*NameServer).later},
-	protocol.RequestAuthGetUser:    {acl.Cluster(acl.Get), (*NameServer).answerUsers},
-	protocol.RequestAuthListUser:   {acl.Cluster(acl.Get), (*NameServer).answerUsers},
-	protocol.RequestAuthCreateACL:  {acl.SuperUser, (*NameServer).later},
-	protocol.RequestAuthUpdateACL:  {acl.SuperUser, (*NameServer).later},
-	protocol.RequestAuthDeleteACL:  {acl.SuperUser, (*NameServer).later},
-	protocol.RequestAuthGetACL:     {acl.Cluster(acl.Get), (*NameServer).answerUsers},
-	protocol.RequestCheckACL:       {acl.Explain, (*NameServer).checkACL},
-	protocol.RequestAuthListACL:    {acl.Cluster(acl.Get), (*NameServer).answerUsers},
+	codec.RequestAuthCreateUser: {acl.SuperUser, (*NameServer).later},
+	codec.RequestAuthUpdateUser: {acl.SuperUser, (*NameServer).later},
+	codec.RequestAuthDeleteUser: {acl.SuperUser, (*NameServer).later},
+	codec.RequestAuthGetUser:    {acl.Cluster(acl.Get), (*NameServer).answerUsers},
+	codec.RequestAuthListUser:   {acl.Cluster(acl.Get), (*NameServer).answerUsers},
+	codec.RequestAuthCreateACL:  {acl.SuperUser, (*NameServer).later},
+	codec.RequestAuthUpdateACL:  {acl.SuperUser, (*NameServer).later},
+	codec.RequestAuthDeleteACL:  {acl.SuperUser, (*NameServer).later},
+	codec.RequestAuthGetACL:     {acl.Cluster(acl.Get), (*NameServer).answerUsers},
+	codec.RequestCheckACL:       {acl.Explain, (*NameServer).checkACL},
+	codec.RequestAuthListACL:    {acl.Cluster(acl.Get), (*NameServer).answerUsers},
 
-	protocol.RequestGetHealth:    {acl.Cluster(acl.Get), (*NameServer).answerHealth},
-	protocol.RequestForgetBroker: {acl.Cluster(acl.Update), parsed((*NameServer).forgetBroker)},
+	codec.RequestGetHealth:    {acl.Cluster(acl.Get), (*NameServer).answerHealth},
+	codec.RequestForgetBroker: {acl.Cluster(acl.Update), parsed((*NameServer).forgetBroker)},
 
-	protocol.RequestPutKVConfig:            {acl.Cluster(acl.Update), (*NameServer).later},
-	protocol.RequestDeleteKVConfig:         {acl.Cluster(acl.Update), (*NameServer).later},
-	protocol.RequestGetKVConfig:            {acl.Cluster(acl.Get), parsed((*NameServer).kvConfig)},
-	protocol.RequestGetKVListByNamespace:   {acl.Cluster(acl.Get), parsed((*NameServer).kvList)},
-	protocol.RequestUpdateNameServerConfig: {acl.Cluster(acl.Update), (*NameServer).later},
-	protocol.RequestGetNameServerConfig:    {acl.Cluster(acl.Get), parsed((*NameServer).config)},
+	codec.RequestPutKVConfig:            {acl.Cluster(acl.Update), (*NameServer).later},
+	codec.RequestDeleteKVConfig:         {acl.Cluster(acl.Update), (*NameServer).later},
+	codec.RequestGetKVConfig:            {acl.Cluster(acl.Get), parsed((*NameServer).kvConfig)},
+	codec.RequestGetKVListByNamespace:   {acl.Cluster(acl.Get), parsed((*NameServer).kvList)},
+	codec.RequestUpdateNameServerConfig: {acl.Cluster(acl.Update), (*NameServer).later},
+	codec.RequestGetNameServerConfig:    {acl.Cluster(acl.Get), parsed((*NameServer).config)},
 }
 
 // SupportedCodes lists the requests that a name server answers, in no order.
-func SupportedCodes() []protocol.RequestCode {
+func SupportedCodes() []codec.RequestCode {
 	return slices.Collect(maps.Keys(processors))
 }
 
 // Rights returns the right that is needed for each request that a name server answers.
-func Rights() map[protocol.RequestCode]acl.Right {
-	all := map[protocol.RequestCode]acl.Right{}
+func Rights() map[codec.RequestCode]acl.Right {
+	all := map[codec.RequestCode]acl.Right{}
 	for code, r := range processors {
 		all[code] = r.right
 	}
 	return all
 }
 
-func (n *NameServer) unsupported(_ *remoting.Conn, req *protocol.Command) *protocol.Command {
+func (n *NameServer) unsupported(_ *remoting.Conn, req *codec.Command) *codec.Command {
 	remark := fmt.Sprintf("request type %d not supported", req.Code)
-	return protocol.NewResponse(req, protocol.ResponseRequestCodeNotSupported, remark)
+	return codec.NewResponse(req, protocol.ResponseRequestCodeNotSupported, remark)
 }
 
 // refuse answers SYSTEM_ERROR. Tools and clients expect that code for every error that has none of its own.
-func refuse(req *protocol.Command, err error) *protocol.Command {
-	return protocol.NewResponse(req, protocol.ResponseSystemError, err.Error())
+func refuse(req *codec.Command, err error) *codec.Command {
+	return codec.NewResponse(req, protocol.ResponseSystemError, err.Error())
 }
 
 // succeed answers SUCCESS with header fields and a body. Both may be nil.
-func succeed(req *protocol.Command, header, body any) *protocol.Command {
-	resp := protocol.NewResponse(req, protocol.ResponseSuccess, "")
+func succeed(req *codec.Command, header, body any) *codec.Command {
+	resp := codec.NewResponse(req, protocol.ResponseSuccess, "")
 	if header != nil {
-		protocol.EncodeExt(resp, header)
+		codec.EncodeExt(resp, header)
 	}
 	if body != nil {
-		resp.Body = protocol.EncodeBody(body)
+		resp.Body = codec.EncodeBody(body)
 	}
 	return resp
 }
@@ -130,7 +131,7 @@ type session struct {
 	peer peer
 	user acl.Session
 	// audit logs the current request with its answer; nil: it is not logged.
-	audit func(resp *protocol.Command)
+	audit func(resp *codec.Command)
 }
 
 // peer is the kind of program at the other end of a connection, or 0 while that is unknown.
@@ -156,16 +157,16 @@ const maxTimeoutMillis = 24 * 60 * 60 * 1000
 
 func (n *NameServer) registerBroker(
 	c *remoting.Conn,
-	req *protocol.Command,
-	h *protocol.RegisterBrokerHeader,
-) *protocol.Command {
+	req *codec.Command,
+	h *codec.RegisterBrokerHeader,
+) *codec.Command {
 	if h.BrokerName == "" || h.BrokerAddr == "" || h.ClusterName == "" {
 		return refuse(req, errors.New("brokerName, brokerAddr and clusterName must not be empty"))
 	}
-	if h.BodyCRC32 != 0 && h.BodyCRC32 != protocol.BodyCRC(req.Body) {
+	if h.BodyCRC32 != 0 && h.BodyCRC32 != codec.BodyCRC(req.Body) {
 		return refuse(req, errors.New("crc32 not match"))
 	}
-	body, err := protocol.DecodeRegisterBroker(req.Body, req.Version, h.Compressed)
+	body, err := codec.DecodeRegisterBroker(req.Body, req.Version, h.Compressed)
 	if err != nil {
 		return refuse(req, err)
 	}
@@ -204,9 +205,9 @@ func (n *NameServer) registerBroker(
 	var order any
 	table := n.kv.Namespace(OrderNamespace)
 	if cfg.ReturnOrderTopics && len(table) > 0 {
-		order = &protocol.KVTable{Table: table}
+		order = &codec.KVTable{Table: table}
 	}
-	header := &protocol.RegisterBrokerResponse{
+	header := &codec.RegisterBrokerResponse{
 		HAServerAddr:    master.HAAddr,
 		MasterAddr:      master.Addr,
 		WriteForwarding: h.WriteForwarding,
@@ -219,37 +220,37 @@ func (n *NameServer) registerBroker(
 
 func (n *NameServer) unregisterBroker(
 	_ *remoting.Conn,
-	req *protocol.Command,
-	h *protocol.UnregisterBrokerHeader,
-) *protocol.Command {
+	req *codec.Command,
+	h *codec.UnregisterBrokerHeader,
+) *codec.Command {
 	n.routes.unregister(brokerKey{h.BrokerName, h.BrokerAddr}, req.GetString(retire.ExtRetired) == "true")
 	return succeed(req, nil, nil)
 }
 
 func (n *NameServer) queryDataVersion(
 	c *remoting.Conn,
-	req *protocol.Command,
-	h *protocol.QueryDataVersionHeader,
-) *protocol.Command {
+	req *codec.Command,
+	h *codec.QueryDataVersionHeader,
+) *codec.Command {
 	var theirs protocol.DataVersion
-	if err := protocol.DecodeBody(req.Body, &theirs); err != nil {
+	if err := codec.DecodeBody(req.Body, &theirs); err != nil {
 		return refuse(req, err)
 	}
 	heardOf(c)
 	ours, ok := n.routes.DataVersion(h.BrokerName, h.BrokerAddr, c)
 	if !ok {
 		// The broker is unknown here. "Changed" makes it register in full.
-		return succeed(req, &protocol.QueryDataVersionResponse{Changed: true}, nil)
+		return succeed(req, &codec.QueryDataVersionResponse{Changed: true}, nil)
 	}
-	header := &protocol.QueryDataVersionResponse{Changed: ours != theirs}
+	header := &codec.QueryDataVersionResponse{Changed: ours != theirs}
 	return succeed(req, header, &ours)
 }
 
 func (n *NameServer) brokerHeartbeat(
 	c *remoting.Conn,
-	req *protocol.Command,
-	h *protocol.BrokerHeartbeatHeader,
-) *protocol.Command {
+	req *codec.Command,
+	h *codec.BrokerHeartbeatHeader,
+) *codec.Command {
 	heardOf(c)
 	if req.GetString(health.ExtNameTaken) == "true" {
 		n.routes.contend(c, health.Departed{Cluster: h.ClusterName, Broker: h.BrokerName, Addr: h.BrokerAddr})
@@ -260,22 +261,22 @@ func (n *NameServer) brokerHeartbeat(
 
 func (n *NameServer) brokerMemberGroup(
 	c *remoting.Conn,
-	req *protocol.Command,
-	h *protocol.GetBrokerMemberGroupHeader,
-) *protocol.Command {
+	req *codec.Command,
+	h *codec.GetBrokerMemberGroupHeader,
+) *codec.Command {
 	group := n.routes.MemberGroup(h.ClusterName, h.BrokerName)
 	if isExternal(c) {
 		group.BrokerAddrs = n.routes.externalAddrs(group.BrokerName, group.BrokerAddrs)
 	}
-	body := &protocol.GetBrokerMemberGroupResponseBody{BrokerMemberGroup: *group}
+	body := &codec.GetBrokerMemberGroupResponseBody{BrokerMemberGroup: *group}
 	return succeed(req, nil, body)
 }
 
 func (n *NameServer) routeInfo(
 	c *remoting.Conn,
-	req *protocol.Command,
-	h *protocol.GetRouteInfoHeader,
-) *protocol.Command {
+	req *codec.Command,
+	h *codec.GetRouteInfoHeader,
+) *codec.Command {
 	if time.Now().Before(n.ready) {
 		return refuse(req, errors.New("name server not ready"))
 	}
@@ -286,7 +287,7 @@ func (n *NameServer) routeInfo(
 	}
 	if !ok {
 		remark := "No topic route info in name server for the topic: " + h.Topic
-		return protocol.NewResponse(req, protocol.ResponseTopicNotExist, remark)
+		return codec.NewResponse(req, protocol.ResponseTopicNotExist, remark)
 	}
 	if n.settings.Load().Get().OrderMessages {
 		route.OrderTopicConf, _ = n.kv.Get(OrderNamespace, h.Topic)
@@ -314,14 +315,14 @@ func (n *NameServer) routeInfo(
 	return succeed(req, nil, &route)
 }
 
-func (n *NameServer) clusterInfo(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+func (n *NameServer) clusterInfo(c *remoting.Conn, req *codec.Command) *codec.Command {
 	if p := peerOf(c); *p == 0 {
 		*p = aTool
 	}
 	info := n.routes.ClusterInfo()
 	if isExternal(c) {
 		for name, b := range info.BrokerAddrTable {
-			n.routes.translate(&b, req.GetString(protocol.ExtInternalAddrs) == "true")
+			n.routes.translate(&b, req.GetString(codec.ExtInternalAddrs) == "true")
 			info.BrokerAddrTable[name] = b
 		}
 	}
@@ -329,47 +330,47 @@ func (n *NameServer) clusterInfo(c *remoting.Conn, req *protocol.Command) *proto
 }
 
 // list answers with topics, unless the configuration forbids listing them.
-func list(req *protocol.Command, allowed bool, topics func() []string) *protocol.Command {
+func list(req *codec.Command, allowed bool, topics func() []string) *codec.Command {
 	if !allowed {
 		return refuse(req, errors.New("disable"))
 	}
-	return succeed(req, nil, &protocol.TopicList{TopicList: topics()})
+	return succeed(req, nil, &codec.TopicList{TopicList: topics()})
 }
 
-func (n *NameServer) allTopics(_ *remoting.Conn, req *protocol.Command) *protocol.Command {
+func (n *NameServer) allTopics(_ *remoting.Conn, req *codec.Command) *codec.Command {
 	cfg := n.settings.Load().Get()
 	return list(req, cfg.AllTopicList, n.routes.Topics)
 }
 
 func (n *NameServer) topicsByCluster(
 	_ *remoting.Conn,
-	req *protocol.Command,
-	h *protocol.GetTopicsByClusterHeader,
-) *protocol.Command {
+	req *codec.Command,
+	h *codec.GetTopicsByClusterHeader,
+) *codec.Command {
 	cfg := n.settings.Load().Get()
 	return list(req, cfg.TopicList, func() []string {
 		return n.routes.TopicsOfCluster(h.Cluster)
 	})
 }
 
-func (n *NameServer) systemTopics(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+func (n *NameServer) systemTopics(c *remoting.Conn, req *codec.Command) *codec.Command {
 	names, addr := n.routes.systemTopics(isExternal(c))
-	return succeed(req, nil, &protocol.TopicList{BrokerAddr: addr, TopicList: names})
+	return succeed(req, nil, &codec.TopicList{BrokerAddr: addr, TopicList: names})
 }
 
-func (n *NameServer) unitTopics(_ *remoting.Conn, req *protocol.Command) *protocol.Command {
+func (n *NameServer) unitTopics(_ *remoting.Conn, req *codec.Command) *codec.Command {
 	cfg := n.settings.Load().Get()
 	return list(req, cfg.TopicList, n.routes.UnitTopics)
 }
 
-func (n *NameServer) unitSubTopics(_ *remoting.Conn, req *protocol.Command) *protocol.Command {
+func (n *NameServer) unitSubTopics(_ *remoting.Conn, req *codec.Command) *codec.Command {
 	cfg := n.settings.Load().Get()
 	return list(req, cfg.TopicList, func() []string {
 		return n.routes.UnitSubTopics(false)
 	})
 }
 
-func (n *NameServer) ordinaryUnitSubTopics(_ *remoting.Conn, req *protocol.Command) *protocol.Command {
+func (n *NameServer) ordinaryUnitSubTopics(_ *remoting.Conn, req *codec.Command) *codec.Command {
 	cfg := n.settings.Load().Get()
 	return list(req, cfg.TopicList, func() []string {
 		return n.routes.UnitSubTopics(true)
@@ -378,12 +379,12 @@ func (n *NameServer) ordinaryUnitSubTopics(_ *remoting.Conn, req *protocol.Comma
 
 func (n *NameServer) registerTopic(
 	c *remoting.Conn,
-	req *protocol.Command,
-	h *protocol.TopicHeader,
-) *protocol.Command {
+	req *codec.Command,
+	h *codec.TopicHeader,
+) *codec.Command {
 	var route protocol.TopicRouteData
 	if len(req.Body) > 0 {
-		if err := protocol.DecodeBody(req.Body, &route); err != nil {
+		if err := codec.DecodeBody(req.Body, &route); err != nil {
 			return refuse(req, err)
 		}
 	}
@@ -395,9 +396,9 @@ func (n *NameServer) registerTopic(
 
 func (n *NameServer) deleteTopic(
 	c *remoting.Conn,
-	req *protocol.Command,
-	h *protocol.DeleteTopicInNameServerHeader,
-) *protocol.Command {
+	req *codec.Command,
+	h *codec.DeleteTopicInNameServerHeader,
+) *codec.Command {
 	// Only rmq's tools name a broker.
 	if name := req.GetString("brokerName"); name != "" {
 		n.routes.deleteQueues(h.Topic, name)
@@ -411,18 +412,18 @@ func (n *NameServer) deleteTopic(
 }
 
 // kvChange parses a PUT_KV_CONFIG or DELETE_KV_CONFIG.
-func kvChange(req *protocol.Command) (KVChange, error) {
-	if protocol.RequestCode(req.Code) == protocol.RequestDeleteKVConfig {
-		var h protocol.KVConfigHeader
-		err := protocol.DecodeExt(req, &h)
+func kvChange(req *codec.Command) (KVChange, error) {
+	if codec.RequestCode(req.Code) == codec.RequestDeleteKVConfig {
+		var h codec.KVConfigHeader
+		err := codec.DecodeExt(req, &h)
 		return KVChange{
 			Namespace: h.Namespace,
 			Key:       h.Key,
 			Delete:    true,
 		}, err
 	}
-	var h protocol.PutKVConfigHeader
-	err := protocol.DecodeExt(req, &h)
+	var h codec.PutKVConfigHeader
+	err := codec.DecodeExt(req, &h)
 	return KVChange{
 		Namespace: h.Namespace,
 		Key:       h.Key,
@@ -432,43 +433,43 @@ func kvChange(req *protocol.Command) (KVChange, error) {
 
 func (n *NameServer) kvConfig(
 	_ *remoting.Conn,
-	req *protocol.Command,
-	h *protocol.KVConfigHeader,
-) *protocol.Command {
+	req *codec.Command,
+	h *codec.KVConfigHeader,
+) *codec.Command {
 	value, ok := n.kv.Get(h.Namespace, h.Key)
 	if !ok {
 		remark := fmt.Sprintf("No config item, Namespace: %s Key: %s", h.Namespace, h.Key)
-		return protocol.NewResponse(req, protocol.ResponseQueryNotFound, remark)
+		return codec.NewResponse(req, protocol.ResponseQueryNotFound, remark)
 	}
-	return succeed(req, &protocol.GetKVConfigResponse{Value: value}, nil)
+	return succeed(req, &codec.GetKVConfigResponse{Value: value}, nil)
 }
 
 func (n *NameServer) kvList(
 	_ *remoting.Conn,
-	req *protocol.Command,
-	h *protocol.GetKVListHeader,
-) *protocol.Command {
+	req *codec.Command,
+	h *codec.GetKVListHeader,
+) *codec.Command {
 	table := n.kv.Namespace(h.Namespace)
 	if table == nil {
 		remark := "No config item, Namespace: " + h.Namespace
-		return protocol.NewResponse(req, protocol.ResponseQueryNotFound, remark)
+		return codec.NewResponse(req, protocol.ResponseQueryNotFound, remark)
 	}
-	return succeed(req, nil, &protocol.KVTable{Table: table})
+	return succeed(req, nil, &codec.KVTable{Table: table})
 }
 
 // config answers with all keys as properties.
 func (n *NameServer) config(
 	_ *remoting.Conn,
-	req *protocol.Command,
-	h *protocol.ConfigHeader,
-) *protocol.Command {
-	resp := protocol.NewResponse(req, protocol.ResponseSuccess, "")
+	req *codec.Command,
+	h *codec.ConfigHeader,
+) *codec.Command {
+	resp := codec.NewResponse(req, protocol.ResponseSuccess, "")
 	resp.Body = n.settings.Load().AppendText(nil, h.Origins)
 	return resp
 }
 
 // updateConfig changes the configuration and its file.
-func (n *NameServer) updateConfig(j job) *protocol.Command {
+func (n *NameServer) updateConfig(j job) *codec.Command {
 	if len(j.req.Body) == 0 {
 		return succeed(j.req, nil, nil)
 	}
@@ -487,14 +488,14 @@ func (n *NameServer) updateConfig(j job) *protocol.Command {
 	}
 	if errors.Is(err, config.ErrDenied) {
 		remark := "Can not update config in black list: " + err.Error()
-		return protocol.NewResponse(j.req, protocol.ResponseNoPermission, remark)
+		return codec.NewResponse(j.req, protocol.ResponseNoPermission, remark)
 	}
 	if err != nil {
 		n.log.Warn("configuration not changed", "by", by, "err", err)
 		return refuse(j.req, err)
 	}
 	if err := n.users.guard.CheckConfig(j.req, changes); err != nil {
-		return protocol.NewResponse(j.req, protocol.ResponseNoPermission, err.Error())
+		return codec.NewResponse(j.req, protocol.ResponseNoPermission, err.Error())
 	}
 
 	remarks := make([]string, 0, len(notices)+1)
@@ -511,7 +512,7 @@ func (n *NameServer) updateConfig(j job) *protocol.Command {
 	}
 
 	n.adopt(by, next, changes)
-	return protocol.NewResponse(j.req, protocol.ResponseSuccess, strings.Join(remarks, "; "))
+	return codec.NewResponse(j.req, protocol.ResponseSuccess, strings.Join(remarks, "; "))
 }
 
 // Reload applies the live keys of next, a configuration that was read again.

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -133,14 +134,14 @@ func (s *script) run(t *testing.T, out *strings.Builder, cmd string, arg func(ke
 		m.RegisterTopic(arg("topic", ""), queues)
 	case "route":
 		if r, ok := m.Route(arg("topic", "")); ok {
-			fmt.Fprintf(out, "%s\n", protocol.EncodeBody(&r))
+			fmt.Fprintf(out, "%s\n", codec.EncodeBody(&r))
 		} else {
 			fmt.Fprintln(out, "no route")
 		}
 	case "clusters":
-		fmt.Fprintf(out, "%s\n", protocol.EncodeBody(m.ClusterInfo()))
+		fmt.Fprintf(out, "%s\n", codec.EncodeBody(m.ClusterInfo()))
 	case "members":
-		fmt.Fprintf(out, "%s\n", protocol.EncodeBody(m.MemberGroup(arg("cluster", "c"), name)))
+		fmt.Fprintf(out, "%s\n", codec.EncodeBody(m.MemberGroup(arg("cluster", "c"), name)))
 	case "lists":
 		system, at := m.SystemTopics()
 		fmt.Fprintln(out, "all", m.Topics())

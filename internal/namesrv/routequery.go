@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -68,10 +69,10 @@ func (m *RouteInfoManager) ClusterInfo() *protocol.ClusterInfo {
 }
 
 // MemberGroup lists the addresses under one broker name. The list is empty if the cluster has no such name.
-func (m *RouteInfoManager) MemberGroup(cluster, name string) *protocol.BrokerMemberGroup {
+func (m *RouteInfoManager) MemberGroup(cluster, name string) *codec.BrokerMemberGroup {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	g := &protocol.BrokerMemberGroup{
+	g := &codec.BrokerMemberGroup{
 		Cluster:     cluster,
 		BrokerName:  name,
 		BrokerAddrs: map[int64]string{},

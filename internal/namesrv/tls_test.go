@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/server/certs"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -26,6 +27,6 @@ func TestTLS(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "SUCCESS\n", say1(call(t, c, register("a", "a0"))))
 	require.Equal(t, protocol.ResponseSuccess, f.route(c, "A"))
-	_, err = f.cl.Call(t.Context(), at.String(), request(protocol.RequestGetRouteInfoByTopic, "", "topic", "A"))
+	_, err = f.cl.Call(t.Context(), at.String(), request(codec.RequestGetRouteInfoByTopic, "", "topic", "A"))
 	require.ErrorContains(t, err, "speaks only TLS")
 }

@@ -9,8 +9,8 @@ import (
 	"rmq/internal/base/vfs"
 	"rmq/internal/disk/bakfile"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
-	"rmq/remoting/protocol"
 )
 
 // users has the users of this name server, which are separate from those of brokers. It implements [acl.Users].
@@ -96,7 +96,7 @@ func (u *users) Change(f func(t *acl.Table) (*acl.Table, error)) error {
 }
 
 // answerUsers serves a request about users or policies: a query on the connection's reader, a change on the writer.
-func (n *NameServer) answerUsers(_ *remoting.Conn, req *protocol.Command) *protocol.Command {
+func (n *NameServer) answerUsers(_ *remoting.Conn, req *codec.Command) *codec.Command {
 	server := acl.Server{Nodes: &n.settings.Load().Get().NodeConfig}
 	resp, err := server.Answer(req, n.users)
 	if err != nil {
@@ -106,6 +106,6 @@ func (n *NameServer) answerUsers(_ *remoting.Conn, req *protocol.Command) *proto
 }
 
 // checkACL answers CHECK_ACL.
-func (n *NameServer) checkACL(_ *remoting.Conn, req *protocol.Command) *protocol.Command {
+func (n *NameServer) checkACL(_ *remoting.Conn, req *codec.Command) *codec.Command {
 	return n.users.guard.Explain(req)
 }

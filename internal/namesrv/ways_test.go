@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -140,14 +141,14 @@ func TestWaysByPeer(t *testing.T) {
 	f := newFixture(t, "", nil)
 	call(t, f.dial(), register("a", "a-0", "writeForwarding", "true"))
 	tool, producer := f.dial(), f.dial()
-	call(t, tool, request(protocol.RequestGetBrokerClusterInfo, ""))
-	ask := request(protocol.RequestGetRouteInfoByTopic, "", "topic", "A")
+	call(t, tool, request(codec.RequestGetBrokerClusterInfo, ""))
+	ask := request(codec.RequestGetRouteInfoByTopic, "", "topic", "A")
 	require.NotContains(t, string(call(t, tool, ask.Clone()).Body), "~1~a")
 	writable := func(by protocol.Language) (names []string) {
 		req := ask.Clone()
 		req.Language = by
 		var r protocol.TopicRouteData
-		require.NoError(t, protocol.DecodeBody(call(t, producer, req).Body, &r))
+		require.NoError(t, codec.DecodeBody(call(t, producer, req).Body, &r))
 		for _, q := range r.QueueDatas {
 			if q.Perm&protocol.PermWrite != 0 {
 				names = append(names, q.BrokerName)

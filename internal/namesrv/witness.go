@@ -9,6 +9,7 @@ import (
 
 	"rmq/internal/base/host"
 	"rmq/internal/server/witness"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -16,14 +17,14 @@ import (
 var bootID = sync.OnceValue(host.BootID)
 
 // pollWitness answers POLL_WITNESS.
-func (n *NameServer) pollWitness(_ *remoting.Conn, req *protocol.Command, h *witness.PollHeader) *protocol.Command {
+func (n *NameServer) pollWitness(_ *remoting.Conn, req *codec.Command, h *witness.PollHeader) *codec.Command {
 	info := &witness.Info{Run: n.witness.Run(), Host: bootID(), Master: n.routes.runningMaster(h.Cluster, h.Broker)}
 	info.Replicas, info.Nodes = n.routes.replicationAddrs(h.Cluster, h.Broker)
 	return succeed(req, nil, info)
 }
 
 // claimTicket answers CLAIM_TICKET.
-func (n *NameServer) claimTicket(c *remoting.Conn, req *protocol.Command, h *witness.ClaimHeader) *protocol.Command {
+func (n *NameServer) claimTicket(c *remoting.Conn, req *codec.Command, h *witness.ClaimHeader) *codec.Command {
 	granted := n.witness.Claim(witness.Ticket{Number: h.Ticket, Run: h.Run}, h.Node)
 	if !strings.HasPrefix(h.Ticket, witness.FoundingPrefix) {
 		n.log.Info("failover ticket claimed", "broker", h.Broker, "peer", c.RemoteAddr(), "granted", granted)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/internal/wire/retire"
 	"rmq/remoting/protocol"
@@ -16,7 +17,7 @@ const storeWait = 2800 * time.Millisecond
 
 // setWritePerm answers WIPE_WRITE_PERM_OF_BROKER and ADD_WRITE_PERM_OF_BROKER. An rmq master applies the change and registers
 // it. Otherwise it is made in the routes here, and lasts until the broker registers changed topics.
-func (n *NameServer) setWritePerm(c *remoting.Conn, req *protocol.Command, h *retire.Header) *protocol.Command {
+func (n *NameServer) setWritePerm(c *remoting.Conn, req *codec.Command, h *retire.Header) *codec.Command {
 	master, first := n.routes.masterConn(h.BrokerName)
 	changesRetirement := isWipe(req) && h.Retired || !isWipe(req) && first.retired
 	switch {
@@ -39,12 +40,12 @@ func (n *NameServer) passOn(j job) {
 	}
 }
 
-func isWipe(req *protocol.Command) bool {
-	return req.Code == int32(protocol.RequestWipeWritePermOfBroker)
+func isWipe(req *codec.Command) bool {
+	return req.Code == int32(codec.RequestWipeWritePermOfBroker)
 }
 
 // storeWritePerm passes a request on to the master, and returns the response for the tool.
-func (n *NameServer) storeWritePerm(ctx context.Context, j job) *protocol.Command {
+func (n *NameServer) storeWritePerm(ctx context.Context, j job) *codec.Command {
 	h := &retire.Header{BrokerName: j.req.GetString("brokerName"), Retired: j.req.GetString(retire.ExtRetired) == "true"}
 	master, _ := n.routes.masterConn(h.BrokerName)
 	if master == nil {
@@ -53,8 +54,8 @@ func (n *NameServer) storeWritePerm(ctx context.Context, j job) *protocol.Comman
 
 	ctx, cancel := context.WithTimeout(ctx, storeWait)
 	defer cancel()
-	req := protocol.NewRequest(protocol.RequestCode(j.req.Code))
-	protocol.EncodeExt(req, h)
+	req := codec.NewRequest(codec.RequestCode(j.req.Code))
+	codec.EncodeExt(req, h)
 	resp, err := master.Call(ctx, req)
 	if err == nil {
 		err = resp.Err()
@@ -83,14 +84,14 @@ func (n *NameServer) storeWritePerm(ctx context.Context, j job) *protocol.Comman
 }
 
 // writePermChanged logs a change, and returns its response.
-func (n *NameServer) writePermChanged(c *remoting.Conn, req *protocol.Command, topics int) *protocol.Command {
+func (n *NameServer) writePermChanged(c *remoting.Conn, req *codec.Command, topics int) *codec.Command {
 	log := n.log.With("broker", req.GetString("brokerName"), "topics", topics, "by", c.RemoteAddr())
 	if isWipe(req) {
 		log.Info("write permission wiped")
-		return succeed(req, &protocol.WipeWritePermResponse{WipeTopicCount: int32(topics)}, nil)
+		return succeed(req, &codec.WipeWritePermResponse{WipeTopicCount: int32(topics)}, nil)
 	}
 	log.Info("write permission added")
-	return succeed(req, &protocol.AddWritePermResponse{AddTopicCount: int32(topics)}, nil)
+	return succeed(req, &codec.AddWritePermResponse{AddTopicCount: int32(topics)}, nil)
 }
 
 // masterConn returns the connection of a broker's master or nil, and its node with the lowest id.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -39,9 +40,9 @@ func TestZones(t *testing.T) {
 		{"true", " ", all},
 		{"false", "east", all},
 	} {
-		resp := call(t, c, request(protocol.RequestGetRouteInfoByTopic, "", "topic", "A", "__ZONE_MODE", tc.mode, "__ZONE_NAME", tc.zone))
+		resp := call(t, c, request(codec.RequestGetRouteInfoByTopic, "", "topic", "A", "__ZONE_MODE", tc.mode, "__ZONE_NAME", tc.zone))
 		var route protocol.TopicRouteData
-		require.NoError(t, protocol.DecodeBody(resp.Body, &route))
+		require.NoError(t, codec.DecodeBody(resp.Body, &route))
 		var brokers, queues []string
 		for i, b := range route.BrokerDatas {
 			brokers = append(brokers, b.BrokerName)

@@ -1,29 +1,9 @@
 package protocol
 
-import "strconv"
-
-// MarshalText returns the name, as bodies carry it.
-func (l Language) MarshalText() ([]byte, error) {
-	return []byte(l.String()), nil
-}
-
-// UnmarshalText takes a name or a number. Unknown ones become [Other].
-func (l *Language) UnmarshalText(text []byte) error {
-	if n, ok := parseInt(text, 32); ok {
-		*l = languageOf(n)
-	} else {
-		*l = parseLanguage(text)
-	}
-	return nil
-}
-
-// languageOf is the language with a number that came as text.
-func languageOf(n int64) Language {
-	if n < 0 || n > 255 {
-		return Other
-	}
-	return Language(n)
-}
+import (
+	"fmt"
+	"strconv"
+)
 
 // CMResult is the outcome of consuming a message that was pushed by hand (CMResult).
 type CMResult string
@@ -49,8 +29,52 @@ func (r *CMResult) UnmarshalText(text []byte) error {
 	case i >= 0 && i < len(cmResults):
 		*r = cmResults[i]
 	default:
-		want := "place in a list of " + strconv.Itoa(len(cmResults))
-		return &HeaderError{"consumeResult", string(text), want, ErrMalformed}
+		return fmt.Errorf("%q is no result of a consumer, such as CR_SUCCESS", text)
 	}
 	return nil
+}
+
+// Serialize is the encoding of a frame's header (SerializeType).
+type Serialize byte
+
+const (
+	// JSON is the default of every client.
+	JSON Serialize = 0
+	// Binary is Java's ROCKETMQ.
+	Binary Serialize = 1
+)
+
+// String is Java's name.
+func (s Serialize) String() string {
+	switch s {
+	case JSON:
+		return "JSON"
+	case Binary:
+		return "ROCKETMQ"
+	}
+	return "unknown serialize type " + strconv.Itoa(int(s))
+}
+
+// Compression is the algorithm that packed a body: the bits 0x700 of a message's sysFlag, which has bit 0x1 when it is
+// packed at all (CompressionType).
+type Compression int32
+
+// The compressions. Clients before 4.9.4, and Go's, set no bits and mean zlib; Go's cannot read the others.
+const (
+	CompressionLZ4  Compression = 0x100 // frame format
+	CompressionZstd Compression = 0x200
+	CompressionZlib Compression = 0x300
+)
+
+// String is the name that Java's property rocketmq.message.compressType takes.
+func (c Compression) String() string {
+	switch c {
+	case CompressionLZ4:
+		return "LZ4"
+	case CompressionZstd:
+		return "ZSTD"
+	case CompressionZlib:
+		return "ZLIB"
+	}
+	return fmt.Sprintf("compression %#x", int32(c))
 }

@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -48,11 +49,21 @@ func ParseLanguage(name string) Language {
 	return Language(i)
 }
 
-func parseLanguage(name []byte) Language {
-	for i, n := range languageNames {
-		if string(name) == n {
-			return Language(i)
-		}
+// MarshalText returns the name, as bodies carry it.
+func (l Language) MarshalText() ([]byte, error) {
+	return []byte(l.String()), nil
+}
+
+// UnmarshalText takes a name or a number. Unknown ones become [Other].
+func (l *Language) UnmarshalText(text []byte) error {
+	n, err := strconv.ParseInt(string(text), 10, 32)
+	switch {
+	case err != nil:
+		*l = ParseLanguage(string(text))
+	case n < 0 || n > 255:
+		*l = Other
+	default:
+		*l = Language(n)
 	}
-	return ParseLanguage(string(name))
+	return nil
 }

@@ -62,14 +62,15 @@ type TopicConfig struct {
 // NewTopicConfig is a topic with as many queues to read as to write, open for both.
 func NewTopicConfig(name string, queues int32) *TopicConfig {
 	c := &TopicConfig{}
-	c.setDefaults()
+	c.SetDefaults()
 	c.TopicName = name
 	c.ReadQueueNums = queues
 	c.WriteQueueNums = queues
 	return c
 }
 
-func (c *TopicConfig) setDefaults() {
+// SetDefaults gives all fields the values that they have in Java when a body leaves them out.
+func (c *TopicConfig) SetDefaults() {
 	*c = TopicConfig{
 		ReadQueueNums:   16,
 		WriteQueueNums:  16,
@@ -115,29 +116,6 @@ type TopicConfigWrapper struct {
 	MappingDataVersion         *DataVersion                        `json:"mappingDataVersion"`
 	TopicQueueMappingInfoMap   map[string]*TopicQueueMappingInfo   `json:"topicQueueMappingInfoMap"`
 	TopicQueueMappingDetailMap map[string]*TopicQueueMappingDetail `json:"topicQueueMappingDetailMap"`
-}
-
-// RegisterBrokerBody is the body of REGISTER_BROKER.
-type RegisterBrokerBody struct {
-	FilterServerList            []string           `json:"filterServerList"`
-	TopicConfigSerializeWrapper TopicConfigWrapper `json:"topicConfigSerializeWrapper"`
-}
-
-// TopicConfigList is the body of UPDATE_AND_CREATE_TOPIC_LIST (CreateTopicListRequestBody).
-type TopicConfigList struct {
-	TopicConfigList []*TopicConfig `json:"topicConfigList"`
-}
-
-// TopicConfigAndMapping is the body of GET_TOPIC_CONFIG (TopicConfigAndQueueMapping).
-type TopicConfigAndMapping struct {
-	TopicConfig
-	MappingDetail *TopicQueueMappingDetail `json:"mappingDetail"`
-}
-
-// TopicList is a list of topics (TopicList); BrokerAddr names a broker that has more.
-type TopicList struct {
-	BrokerAddr string   `json:"brokerAddr,omitempty"`
-	TopicList  []string `json:"topicList"`
 }
 
 // TopicOffset is the state of one queue (TopicOffset).

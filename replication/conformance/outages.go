@@ -6,7 +6,7 @@ import (
 
 	"rmq/internal/base/host"
 	"rmq/internal/lab/cluster"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 	"rmq/replication/modes"
 )
 
@@ -60,8 +60,8 @@ func (x *trial) keepDown(n *cluster.Node) {
 	x.stopLoad()
 	if mode := x.cluster.Spec.Mode(); n == x.leader && !mode.FailsOver() {
 		x.mayLose = x.mayLose || mode.Lags()
-		promote := protocol.NewRequest(protocol.RequestPromoteReplica)
-		protocol.EncodeExt(promote, protocol.PromoteHeader{AcceptLoss: true})
+		promote := codec.NewRequest(codec.RequestPromoteReplica)
+		codec.EncodeExt(promote, codec.PromoteHeader{AcceptLoss: true})
 		check(x.T, cluster.Ask(x.Context(), x.client, x.anyFollower().Addr, promote, nil))
 	} else {
 		x.goOnWithout(n)

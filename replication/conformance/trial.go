@@ -12,6 +12,7 @@ import (
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/ledger"
 	"rmq/internal/measure/results"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication/modes"
@@ -118,8 +119,8 @@ func (x *trial) await(what string, try func() error) {
 }
 
 func (x *trial) createTopic() error {
-	req := protocol.NewRequest(protocol.RequestUpdateAndCreateTopic)
-	protocol.EncodeExt(req, protocol.CreateTopicHeader{
+	req := codec.NewRequest(codec.RequestUpdateAndCreateTopic)
+	codec.EncodeExt(req, codec.CreateTopicHeader{
 		Topic:           topic,
 		DefaultTopic:    "TBW102",
 		ReadQueueNums:   queues,
@@ -206,7 +207,7 @@ func queueOf(number int64) int32 { return int32(number % queues) }
 
 // send returns the queue offset of a message, if the response is SEND_OK.
 func (x *trial) send(ctx context.Context, addr string, queue int32, body []byte) (int64, error) {
-	req := protocol.NewRequest(protocol.RequestSendMessage)
+	req := codec.NewRequest(codec.RequestSendMessage)
 	req.Add("producerGroup", topic)
 	req.Add("topic", topic)
 	req.Add("defaultTopic", "TBW102")
@@ -223,8 +224,8 @@ func (x *trial) send(ctx context.Context, addr string, queue int32, body []byte)
 	if err != nil {
 		return 0, err
 	}
-	var r protocol.SendResponse
-	err = protocol.ParseSendResponse(resp, &r)
+	var r codec.SendResponse
+	err = codec.ParseSendResponse(resp, &r)
 	return r.QueueOffset, err
 }
 

@@ -18,9 +18,9 @@ import (
 	"rmq/internal/lab/memnet"
 	"rmq/internal/lab/sim"
 	"rmq/internal/lab/virtual"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting/protocol"
 	"rmq/replication/modes"
 )
 
@@ -90,10 +90,10 @@ func (c *cluster) addBroker(mode string) *node {
 	must(err)
 	count := broker.Interceptor{
 		Name: "count sends",
-		Codes: func(code protocol.RequestCode) bool {
-			return code == protocol.RequestSendMessageV2 || code == protocol.RequestSendBatchMessage
+		Codes: func(code codec.RequestCode) bool {
+			return code == codec.RequestSendMessageV2 || code == codec.RequestSendBatchMessage
 		},
-		Before: func(*remoting.Conn, *protocol.Command) *protocol.Command {
+		Before: func(*remoting.Conn, *codec.Command) *codec.Command {
 			c.sendRequests.Add(1)
 			return nil
 		},
@@ -149,7 +149,7 @@ func (c *cluster) node(q client.MessageQueue) *node {
 	return c.nodes[q.BrokerName[1]-'1']
 }
 
-func (c *cluster) call(n *node, req *protocol.Command) {
+func (c *cluster) call(n *node, req *codec.Command) {
 	resp, err := c.operator.Call(n, req)
 	must(err)
 	must(resp.Err())
@@ -180,7 +180,7 @@ func (c *cluster) resize(tp *topic, queues int) {
 	c.note("topic %s has %d queues on each of %d brokers", tp.name, queues, len(tp.nodes))
 	tp.queues = nil
 	for _, n := range tp.nodes {
-		c.call(n, virtual.Request(protocol.RequestUpdateAndCreateTopic, "topic", tp.name, "defaultTopic", "TBW102", "perm", "6",
+		c.call(n, virtual.Request(codec.RequestUpdateAndCreateTopic, "topic", tp.name, "defaultTopic", "TBW102", "perm", "6",
 			"attributes", tp.attributes,
 			"readQueueNums", strconv.Itoa(queues), "writeQueueNums", strconv.Itoa(queues), "topicFilterType", "SINGLE_TAG", "order", "false"))
 		for id := range int32(queues) {
@@ -215,7 +215,7 @@ func (c *cluster) stored(q client.MessageQueue) (ids []int32) {
 
 // committed returns the stored offset of a group, or -1 if there is none or the broker is down.
 func (c *cluster) committed(group string, q client.MessageQueue) int64 {
-	resp, err := c.operator.Call(c.node(q), virtual.Request(protocol.RequestQueryConsumerOffset,
+	resp, err := c.operator.Call(c.node(q), virtual.Request(codec.RequestQueryConsumerOffset,
 		"consumerGroup", group, "topic", q.Topic, "queueId", fmt.Sprint(q.QueueID), "setZeroIfNotFound", "false"))
 	if err != nil || resp.Err() != nil {
 		return -1

@@ -12,6 +12,7 @@ import (
 	"rmq/internal/base/vfs"
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/virtual"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -175,8 +176,8 @@ func receiveQuota(t *trial) {
 	limited.from = client.FromFirst
 	config := protocol.NewSubscriptionGroupConfig(limited.name)
 	config.Attributes = map[string]string{"+quota.receive.messages": pick(t.rng, "2", "20", "40")}
-	req := virtual.Request(protocol.RequestUpdateAndCreateSubscriptionGroup)
-	req.Body = protocol.EncodeBody(config)
+	req := virtual.Request(codec.RequestUpdateAndCreateSubscriptionGroup)
+	req.Body = codec.EncodeBody(config)
 	t.call(mail.nodes[0], req)
 	a := t.newApp(rate)
 	limited.join(a)

@@ -11,7 +11,7 @@ import (
 	"rmq/client"
 	"rmq/internal/base/steady/steadytest"
 	"rmq/internal/lab/labtest"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // checkStepped checks that waits from before a step of the clock end neither early nor late.
@@ -19,12 +19,12 @@ func checkStepped(t *testing.T, sample string) {
 	t.Helper()
 	const margin = 5 * time.Minute
 	b, _ := startStepped(t, sample, -margin)
-	require.Empty(t, b.bodies(protocol.RequestPopMessage, fromStart("Later")), "these messages are early")
+	require.Empty(t, b.bodies(codec.RequestPopMessage, fromStart("Later")), "these messages are early")
 
 	b, want := startStepped(t, sample, margin)
 	var got []string
 	labtest.Eventually(t, patience, "all waits have ended", func() bool {
-		for _, r := range b.records(protocol.RequestPopMessage, fromStart("Later")) {
+		for _, r := range b.records(codec.RequestPopMessage, fromStart("Later")) {
 			require.Nil(t, r.Properties.Get("__RMQ_WAIT"))
 			got = append(got, string(r.Body))
 		}

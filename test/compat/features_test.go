@@ -14,6 +14,7 @@ import (
 	"rmq/client"
 	"rmq/internal/broker"
 	"rmq/internal/server/quota"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -38,8 +39,8 @@ type sampleBroker struct {
 }
 
 // records sends a request, and returns the records in the response.
-func (b *sampleBroker) records(code protocol.RequestCode, header any) (all []message.Record) {
-	resp, err := b.c.Admin().Invoke(b.t.Context(), b.addr, code, header, nil)
+func (b *sampleBroker) records(code codec.RequestCode, header any) (all []message.Record) {
+	resp, err := codec.Invoke(b.t.Context(), b.c.Admin(), b.addr, code, header, nil)
 	require.NoError(b.t, err)
 	for rest := resp.Body; len(rest) > 0; {
 		var r message.Record
@@ -51,7 +52,7 @@ func (b *sampleBroker) records(code protocol.RequestCode, header any) (all []mes
 }
 
 // bodies is like records, and returns only their bodies.
-func (b *sampleBroker) bodies(code protocol.RequestCode, header any) (all []string) {
+func (b *sampleBroker) bodies(code codec.RequestCode, header any) (all []string) {
 	for _, r := range b.records(code, header) {
 		all = append(all, string(r.Body))
 	}
@@ -59,15 +60,15 @@ func (b *sampleBroker) bodies(code protocol.RequestCode, header any) (all []stri
 }
 
 // fromStart is the header of a pop that gets the oldest messages of a topic.
-func fromStart(topic string) protocol.PopMessageHeader {
-	return protocol.PopMessageHeader{ConsumerGroup: "Newcomers", Topic: topic, MaxMsgNums: 32, InvisibleTime: 60_000}
+func fromStart(topic string) codec.PopMessageHeader {
+	return codec.PopMessageHeader{ConsumerGroup: "Newcomers", Topic: topic, MaxMsgNums: 32, InvisibleTime: 60_000}
 }
 
 // featureChecks require the state that released/features.go has left.
 var featureChecks = map[string]func(t *testing.T, b *sampleBroker){
 	"timer": func(t *testing.T, b *sampleBroker) {
 		require.Eventually(t, func() bool {
-			resp, err := b.c.Admin().Invoke(t.Context(), b.addr, protocol.RequestGetTimerMetrics, nil, nil)
+			resp, err := codec.Invoke(t.Context(), b.c.Admin(), b.addr, codec.RequestGetTimerMetrics, nil, nil)
 			return err == nil && strings.Contains(string(resp.Body), `"Timed":{"count":1,`)
 		}, patience, 10*time.Millisecond, "one message waits")
 		end, err := b.c.MaxOffset(t.Context(), client.MessageQueue{Topic: "Timed", BrokerName: "Sample"})
@@ -78,22 +79,22 @@ var featureChecks = map[string]func(t *testing.T, b *sampleBroker){
 		require.Contains(t, string(b.Users.Table().Encode()), "12345678")
 		acl, _, err := b.Users.Table().ACL("User:shop")
 		require.NoError(t, err)
-		require.Contains(t, string(protocol.EncodeBody(acl)), "Topic:Orders")
+		require.Contains(t, string(codec.EncodeBody(acl)), "Topic:Orders")
 	},
 	"pop": func(t *testing.T, b *sampleBroker) {
-		got := b.bodies(protocol.RequestPopMessage, protocol.PopMessageHeader{
+		got := b.bodies(codec.RequestPopMessage, codec.PopMessageHeader{
 			ConsumerGroup: "Workers", Topic: "Jobs", MaxMsgNums: 32, InvisibleTime: 60_000,
 		})
 		require.ElementsMatch(t, []string{"in-flight", "new"}, got)
 	},
 	"lite": func(t *testing.T, b *sampleBroker) {
-		got := b.bodies(protocol.RequestPopLiteMessage, protocol.PopLiteHeader{
+		got := b.bodies(codec.RequestPopLiteMessage, codec.PopLiteHeader{
 			ClientID: "c1", ConsumerGroup: "Chatters", Topic: "Chats", MaxMsgNum: 32, InvisibleTime: 60_000, PollTime: 20_000,
 		})
 		require.Equal(t, []string{"new"}, got)
 	},
 	"checksum": func(t *testing.T, b *sampleBroker) {
-		got := b.records(protocol.RequestPopMessage, fromStart("Checked"))
+		got := b.records(codec.RequestPopMessage, fromStart("Checked"))
 		require.Len(t, got, 1)
 		require.True(t, got[0].HasChecksum())
 	},
@@ -111,15 +112,15 @@ var featureChecks = map[string]func(t *testing.T, b *sampleBroker){
 		require.Equal(t, quota.Amount{Messages: 400, Bytes: 4096}, quota.UserReceive.Rates(user))
 	},
 	"deleted": func(t *testing.T, b *sampleBroker) {
-		require.Equal(t, []string{"new"}, b.bodies(protocol.RequestPopMessage, fromStart("Recreated")))
+		require.Equal(t, []string{"new"}, b.bodies(codec.RequestPopMessage, fromStart("Recreated")))
 
 		_, err := b.c.Admin().Route(t.Context(), "Deleted")
 		require.Error(t, err)
 		topic := &protocol.TopicConfig{TopicName: "Deleted", ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6, TopicFilterType: "SINGLE_TAG"}
 		require.NoError(t, b.c.Admin().CreateTopic(t.Context(), b.addr, topic, ""))
 		for _, name := range []string{"Deleted", "Recreated"} {
-			query := protocol.QueryMessageHeader{Topic: name, Key: "old", MaxNum: 1, EndTimestamp: math.MaxInt64}
-			resp, err := b.c.Admin().Invoke(t.Context(), b.addr, protocol.RequestQueryMessage, query, nil)
+			query := codec.QueryMessageHeader{Topic: name, Key: "old", MaxNum: 1, EndTimestamp: math.MaxInt64}
+			resp, err := codec.Invoke(t.Context(), b.c.Admin(), b.addr, codec.RequestQueryMessage, query, nil)
 			require.NoError(t, err)
 			require.EqualValues(t, protocol.ResponseQueryNotFound, resp.Code, name)
 		}

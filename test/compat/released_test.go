@@ -24,6 +24,7 @@ import (
 	"rmq/engine/storetool"
 	"rmq/internal/base/vfs"
 	"rmq/internal/broker"
+	"rmq/internal/front/diagnose"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/measure/report"
 	"rmq/internal/measure/results"
@@ -320,7 +321,7 @@ func (e *expected) checkBrokers(t *testing.T, dir string) *sampleBroker {
 			c.checkLeads(id)
 		}
 	case len(names) == 2:
-		epochs, err := c.client.Admin().Epochs(ctx, c.addr("master"))
+		epochs, err := diagnose.Epochs(ctx, c.client.Admin(), c.addr("master"))
 		require.NoError(t, err)
 		require.Greater(t, len(epochs.EpochList), 1, "the master knows its reign in the sample")
 		c.stop("master")

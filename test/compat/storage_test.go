@@ -11,8 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/broker"
+	"rmq/internal/front/diagnose"
+	"rmq/internal/wire/codec"
 	"rmq/message"
-	"rmq/remoting/protocol"
 )
 
 // logRecords returns the records in the log of a stopped store.
@@ -52,7 +53,7 @@ func (e *expected) checkRepaired(t *testing.T, dir string) {
 	b := e.checkBrokers(t, dir)
 	var offsets []int64
 	for range 3 { // one pop ends at the lost message, and the next skips it
-		for _, r := range b.records(protocol.RequestPopMessage, fromStart("Alone")) {
+		for _, r := range b.records(codec.RequestPopMessage, fromStart("Alone")) {
 			offsets = append(offsets, r.QueueOffset)
 		}
 	}
@@ -65,12 +66,12 @@ func (e *expected) checkRepaired(t *testing.T, dir string) {
 }
 
 // scrub returns the status after a cycle of the scrubber.
-func (b *sampleBroker) scrub() (st protocol.ScrubStatus) {
-	before, err := b.c.Admin().ScrubStatus(b.t.Context(), b.addr)
+func (b *sampleBroker) scrub() (st codec.ScrubStatus) {
+	before, err := diagnose.ScrubStatus(b.t.Context(), b.c.Admin(), b.addr)
 	require.NoError(b.t, err)
 	require.NoError(b.t, b.c.Admin().Scrub(b.t.Context(), b.addr, false))
 	require.Eventually(b.t, func() bool {
-		st, err = b.c.Admin().ScrubStatus(b.t.Context(), b.addr)
+		st, err = diagnose.ScrubStatus(b.t.Context(), b.c.Admin(), b.addr)
 		return err == nil && st.Cycles > before.Cycles
 	}, patience, 10*time.Millisecond, "the cycle ends")
 	return st

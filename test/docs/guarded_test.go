@@ -18,6 +18,7 @@ import (
 
 	"rmq/auth"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -116,7 +117,7 @@ func (b *guarded) attempt(action string) error {
 	case "create":
 		return b.send("shop", topic, "", "KEYS", verb)
 	case "reply":
-		err := b.sendBy(protocol.RequestSendReplyMessageV2, "shop", topic, "", "REPLY_TO_CLIENT", "nobody")
+		err := b.sendBy(codec.RequestSendReplyMessageV2, "shop", topic, "", "REPLY_TO_CLIENT", "nobody")
 		if err != nil && strings.Contains(err.Error(), "nobody") { // the broker has looked for the requester
 			return nil
 		}
@@ -141,13 +142,13 @@ func (b *guarded) attempt(action string) error {
 	case "consume":
 		return b.thenRead(nil, "shop", topic, group)
 	case "retry":
-		_, err := b.call("shop", protocol.RequestConsumerSendMsgBack, back+"1")
+		_, err := b.call("shop", codec.RequestConsumerSendMsgBack, back+"1")
 		return b.thenRead(err, "shop", "%RETRY%"+group, group)
 	case "give-up": // as an orderly consumer does
 		err := b.send("shop", "%RETRY%"+group, "j=3 l=2", "RETRY_TOPIC", bare(topic), "DELAY", "5")
 		return b.thenRead(err, "admin", "%DLQ%"+group, "audit")
 	case "dead-letter":
-		_, err := b.call("admin", protocol.RequestConsumerSendMsgBack, back+"-1")
+		_, err := b.call("admin", codec.RequestConsumerSendMsgBack, back+"-1")
 		require.NoError(b.t, err)
 		return b.thenRead(nil, "shop", "%DLQ%"+group, group)
 	}
@@ -161,8 +162,8 @@ func bare(topic string) string { return topic[strings.Index(topic, "%")+1:] }
 func (b *guarded) body() string { return "message-" + strconv.Itoa(b.sent) }
 
 // call sends a request. fields has NAME=VALUE, separated by blanks; a later value replaces an earlier one.
-func (b *guarded) call(user string, code protocol.RequestCode, fields string) (*protocol.Command, error) {
-	req := protocol.NewRequest(code)
+func (b *guarded) call(user string, code codec.RequestCode, fields string) (*codec.Command, error) {
+	req := codec.NewRequest(code)
 	req.Body = []byte(b.body())
 	values := map[string]string{}
 	for field := range strings.FieldsSeq(fields) {
@@ -181,11 +182,11 @@ func (b *guarded) call(user string, code protocol.RequestCode, fields string) (*
 }
 
 func (b *guarded) send(user, topic, fields string, properties ...string) error {
-	return b.sendBy(protocol.RequestSendMessageV2, user, topic, fields, properties...)
+	return b.sendBy(codec.RequestSendMessageV2, user, topic, fields, properties...)
 }
 
 // sendBy sends a new message to queue 0. properties are names and values in turn.
-func (b *guarded) sendBy(code protocol.RequestCode, user, topic, fields string, properties ...string) error {
+func (b *guarded) sendBy(code codec.RequestCode, user, topic, fields string, properties ...string) error {
 	var encoded []byte
 	for i := 0; i < len(properties); i += 2 {
 		encoded = message.AppendProperty(encoded, properties[i], properties[i+1])
@@ -201,7 +202,7 @@ func (b *guarded) commit(topic string) error {
 		return err
 	}
 	half := b.await("RMQ_SYS_TRANS_HALF_TOPIC")
-	_, err := b.call("shop", protocol.RequestEndTransaction, fmt.Sprintf(
+	_, err := b.call("shop", codec.RequestEndTransaction, fmt.Sprintf(
 		"topic=%s producerGroup=senders tranStateTableOffset=%d commitLogOffset=%d commitOrRollback=8 msgId=id",
 		topic, half.QueueOffset, half.PhysicalOffset))
 	return err
@@ -209,7 +210,7 @@ func (b *guarded) commit(topic string) error {
 
 // pull returns the last message if it is in queue 0 from an offset on, and otherwise nil. It commits that offset.
 func (b *guarded) pull(user, topic, group string, offset int64) (*message.Record, error) {
-	resp, err := b.call(user, protocol.RequestPullMessage, fmt.Sprintf("consumerGroup=%s topic=%s queueId=0 queueOffset=%d commitOffset=%[3]d "+
+	resp, err := b.call(user, codec.RequestPullMessage, fmt.Sprintf("consumerGroup=%s topic=%s queueId=0 queueOffset=%d commitOffset=%[3]d "+
 		"maxMsgNums=32 sysFlag=5 suspendTimeoutMillis=0 subscription=* subVersion=0 expressionType=TAG", group, topic, offset))
 	var r message.Record
 	for rest := resp.Body; message.ParseRecord(rest, &r) == nil; rest = rest[r.Size:] {
@@ -227,7 +228,7 @@ func (b *guarded) pull(user, topic, group string, offset int64) (*message.Record
 func (b *guarded) await(topic string) (r *message.Record) {
 	labtest.Eventually(b.t, time.Minute, b.body()+" is in "+topic, func() bool {
 		r, _ = b.pull("admin", topic, "audit", 0) // the topic may not exist yet
-		req := protocol.NewRequest(protocol.RequestGetRouteInfoByTopic)
+		req := codec.NewRequest(codec.RequestGetRouteInfoByTopic)
 		req.Add("topic", topic)
 		route, err := b.clients["admin"].Call(b.t.Context(), b.namesrv, req)
 		return r != nil && err == nil && route.Err() == nil

@@ -20,7 +20,7 @@ import (
 	"rmq/internal/broker"
 	"rmq/internal/namesrv"
 	"rmq/internal/wire/acl"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 var update = flag.Bool("update", false, "write the documents")
@@ -143,7 +143,7 @@ func table(b *strings.Builder, head []string, rows [][]string) {
 
 type reason struct {
 	why   string
-	codes func(c protocol.RequestCode) bool
+	codes func(c codec.RequestCode) bool
 }
 
 // whyNot are the requests without an answer, by the reason.
@@ -164,18 +164,18 @@ var whyNot = []reason{
 		"ADJUST_CONSUMER_THREAD_POOL", "WHO_CONSUME_THE_MESSAGE", "REGISTER_FILTER_SERVER", "REGISTER_MESSAGE_FILTER_CLASS")},
 }
 
-func among(from, to protocol.RequestCode) func(protocol.RequestCode) bool {
-	return func(c protocol.RequestCode) bool { return from <= c && c <= to }
+func among(from, to codec.RequestCode) func(codec.RequestCode) bool {
+	return func(c codec.RequestCode) bool { return from <= c && c <= to }
 }
 
-func oneOf(names ...string) func(protocol.RequestCode) bool {
-	return func(c protocol.RequestCode) bool { return slices.Contains(names, c.String()) }
+func oneOf(names ...string) func(codec.RequestCode) bool {
+	return func(c codec.RequestCode) bool { return slices.Contains(names, c.String()) }
 }
 
 // sent are the requests that a broker sends to clients.
-var sent = []protocol.RequestCode{
-	protocol.RequestNotifyConsumerIDsChanged, protocol.RequestResetConsumerClientOffset, protocol.RequestGetConsumerStatusFromClient,
-	protocol.RequestPushReplyMessageToClient, protocol.RequestCheckTransactionState, protocol.RequestNotifyUnsubscribeLite,
+var sent = []codec.RequestCode{
+	codec.RequestNotifyConsumerIDsChanged, codec.RequestResetConsumerClientOffset, codec.RequestGetConsumerStatusFromClient,
+	codec.RequestPushReplyMessageToClient, codec.RequestCheckTransactionState, codec.RequestNotifyUnsubscribeLite,
 }
 
 func requestRows(t *testing.T, shown map[string]*evidence) [][]string {
@@ -185,11 +185,11 @@ func requestRows(t *testing.T, shown map[string]*evidence) [][]string {
 	rights := broker.Rights()
 	maps.Copy(rights, namesrv.Rights())
 	var rows [][]string
-	for _, code := range protocol.RequestCodes() {
+	for _, code := range codec.RequestCodes() {
 		var by []string
 		for _, side := range []struct {
 			name  string
-			codes []protocol.RequestCode
+			codes []codec.RequestCode
 		}{{"broker", answered}, {"name server", ofNamesrv}, {"client, called by a broker", sent}} {
 			if slices.Contains(side.codes, code) {
 				by = append(by, side.name)
@@ -222,7 +222,7 @@ func needs(t *testing.T, r acl.Right) string {
 	case r.ForSuperUsers():
 		return "super user"
 	}
-	req := protocol.NewRequest(0)
+	req := codec.NewRequest(0)
 	for field, value := range map[string]string{
 		"topic": "Topic", "topicList": "Topic", "group": "Group", "consumerGroup": "Group", "srcGroup": "Group", "destGroup": "Group",
 		"groupName": "Group", "compareGroup": "Group", "filterGroups": "Group", "parentTopic": "Topic",

@@ -16,6 +16,7 @@ import (
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/fault"
 	"rmq/internal/lab/ledger"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -40,18 +41,18 @@ type fetched struct {
 
 // fetch asks one node for messages of a queue; an error is of the connection.
 func fetch(ctx context.Context, conn *remoting.Conn, topic string, queue int32, from int64) (*fetched, error) {
-	resp, err := cluster.Pull(ctx, conn, 5*time.Second, &protocol.PullHeader{
+	resp, err := cluster.Pull(ctx, conn, 5*time.Second, &codec.PullHeader{
 		ConsumerGroup: []byte("TOOLS_CONSUMER"), Topic: []byte(topic), QueueID: queue, QueueOffset: from, MaxMsgNums: 1024,
-		SysFlag: protocol.PullSubscription, Subscription: []byte("*"), ExpressionType: []byte("TAG"),
+		SysFlag: codec.PullSubscription, Subscription: []byte("*"), ExpressionType: []byte("TAG"),
 	})
 	if err != nil {
 		return nil, err
 	}
 	f := &fetched{code: protocol.ResponseCode(resp.Code), remark: string(resp.Remark)}
-	var h protocol.PullResponse
+	var h codec.PullResponse
 	switch f.code {
 	case protocol.ResponseSuccess, protocol.ResponsePullNotFound, protocol.ResponsePullRetryImmediately, protocol.ResponsePullOffsetMoved:
-		if err := protocol.ParsePullResponse(resp, &h); err != nil {
+		if err := codec.ParsePullResponse(resp, &h); err != nil {
 			return nil, err
 		}
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -33,7 +34,7 @@ func badFrames() map[string][]byte {
 		garbage[i] = byte(rnd.Uint32())
 	}
 	garbage[0] = 0x7f // a length far above the limit
-	good := protocol.AppendCommand(nil, protocol.NewRequest(protocol.RequestGetBrokerRuntimeInfo))
+	good := codec.AppendCommand(nil, codec.NewRequest(codec.RequestGetBrokerRuntimeInfo))
 	nested := []byte(`{"code":105,"extFields":` + strings.Repeat("[", 100_000))
 	return map[string][]byte{
 		"a length of zero":                 frame(0, 0, nil),
@@ -73,7 +74,7 @@ func TestRobustBadFrames(t *testing.T) {
 		other, err := rpc.Dial(t.Context(), n.addr())
 		require.NoError(t, err)
 		alive := func(what string) {
-			_, err := other.Call(t.Context(), protocol.NewRequest(protocol.RequestGetBrokerRuntimeInfo))
+			_, err := other.Call(t.Context(), codec.NewRequest(codec.RequestGetBrokerRuntimeInfo))
 			require.NoError(t, err, "another connection after %s", what)
 		}
 		for what, bytes := range badFrames() {
@@ -98,7 +99,7 @@ func TestRobustBadFrames(t *testing.T) {
 			})
 		}
 		t.Run(n.Name+"/cut short", func(t *testing.T) {
-			whole := protocol.AppendCommand(nil, protocol.NewRequest(protocol.RequestGetBrokerRuntimeInfo))
+			whole := codec.AppendCommand(nil, codec.NewRequest(codec.RequestGetBrokerRuntimeInfo))
 			for n2 := range len(whole) {
 				conn, err := net.Dial("tcp", n.addr())
 				require.NoError(t, err)
@@ -109,11 +110,11 @@ func TestRobustBadFrames(t *testing.T) {
 			alive("requests that were cut short")
 		})
 		t.Run(n.Name+"/unknown code", func(t *testing.T) {
-			resp, err := other.Call(t.Context(), protocol.NewRequest(31999))
+			resp, err := other.Call(t.Context(), codec.NewRequest(31999))
 			require.NoError(t, err)
 			require.Equal(t, int32(protocol.ResponseRequestCodeNotSupported), resp.Code)
 			require.Contains(t, string(resp.Remark), "31999")
-			require.NoError(t, other.Oneway(protocol.NewRequest(31999)))
+			require.NoError(t, other.Oneway(codec.NewRequest(31999)))
 			alive("an unknown code")
 		})
 		require.NoError(t, other.Close())

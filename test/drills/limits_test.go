@@ -13,6 +13,7 @@ import (
 
 	"rmq/client"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -21,7 +22,7 @@ import (
 type answer struct {
 	code   protocol.ResponseCode
 	remark string
-	resp   protocol.SendResponse
+	resp   codec.SendResponse
 }
 
 // send sends one message as it is, whatever package client would say to it.
@@ -30,21 +31,21 @@ func send(t testing.TB, conn *remoting.Conn, topic string, queue int32, props st
 	got := make(chan answer, 1)
 	call := &remoting.Call{
 		Build: func(dst []byte, opaque int32) []byte {
-			h := protocol.SendHeader{
+			h := codec.SendHeader{
 				ProducerGroup: []byte("limits"), Topic: []byte(topic), DefaultTopic: []byte("TBW102"), DefaultTopicQueueNums: 4, QueueID: queue,
 				BornMillis: time.Now().UnixMilli(), Properties: []byte(props),
 			}
-			return append(protocol.AppendSendRequest(dst, protocol.RequestSendMessageV2, opaque, 0, protocol.JSON, &h, len(body)), body...)
+			return append(codec.AppendSendRequest(dst, codec.RequestSendMessageV2, opaque, 0, protocol.JSON, &h, len(body)), body...)
 		},
 		Timeout: 10 * time.Second,
 		Done: func(c *remoting.Call) {
 			if c.Err != nil {
-				got <- answer{-1, c.Err.Error(), protocol.SendResponse{}}
+				got <- answer{-1, c.Err.Error(), codec.SendResponse{}}
 				return
 			}
-			a := answer{protocol.ResponseCode(c.Response.Code), string(c.Response.Remark), protocol.SendResponse{}}
+			a := answer{protocol.ResponseCode(c.Response.Code), string(c.Response.Remark), codec.SendResponse{}}
 			if a.code == protocol.ResponseSuccess {
-				if err := protocol.ParseSendResponse(c.Response, &a.resp); err != nil {
+				if err := codec.ParseSendResponse(c.Response, &a.resp); err != nil {
 					a.code, a.remark = -1, err.Error()
 				}
 			}

@@ -20,6 +20,7 @@ import (
 	"rmq/internal/base/run"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/ledger"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -330,11 +331,11 @@ func (w *worker) send(conn *remoting.Conn, s *slot, free chan *slot) bool {
 	s.began = time.Now()
 	s.call = remoting.Call{
 		Build: func(dst []byte, opaque int32) []byte {
-			h := protocol.SendHeader{
+			h := codec.SendHeader{
 				ProducerGroup: []byte("drill"), Topic: []byte(o.topic), DefaultTopic: []byte("TBW102"), DefaultTopicQueueNums: 4,
 				QueueID: queue, BornMillis: s.began.UnixMilli(), Properties: []byte("TAGS\x01drill\x02" + o.properties),
 			}
-			dst = protocol.AppendSendRequest(dst, protocol.RequestSendMessageV2, opaque, 0, protocol.JSON, &h, o.bodyBytes)
+			dst = codec.AppendSendRequest(dst, codec.RequestSendMessageV2, opaque, 0, protocol.JSON, &h, o.bodyBytes)
 			body := w.l.bodies.Body()
 			w.l.bodies.Fill(body, w.number(int(s.n)), s.began.UnixNano())
 			return append(dst, body...)
@@ -365,8 +366,8 @@ func (w *worker) answered(c *remoting.Call, s *slot) {
 			w.again = append(w.again, wr.message)
 		}
 	case c.Response.Code == int32(protocol.ResponseSuccess):
-		var h protocol.SendResponse
-		if err := protocol.ParseSendResponse(c.Response, &h); err != nil {
+		var h codec.SendResponse
+		if err := codec.ParseSendResponse(c.Response, &h); err != nil {
 			panic(err)
 		}
 		wr.outcome, wr.offset, wr.pos = acked, h.QueueOffset, positionOf(h.MsgID)
@@ -396,7 +397,7 @@ func positionOf(id []byte) int64 {
 }
 
 // refused follows the hint of a node that does not lead. Called with mu held.
-func (w *worker) refused(resp *protocol.Command) {
+func (w *worker) refused(resp *codec.Command) {
 	code := protocol.ResponseCode(resp.Code)
 	if len(w.l.o.addrs) == 0 || code != protocol.ResponseServiceNotAvailable && code != protocol.ResponseNoPermission {
 		return

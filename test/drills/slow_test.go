@@ -17,6 +17,7 @@ import (
 
 	"rmq/internal/base/run"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -41,18 +42,18 @@ func (l *load) p99() time.Duration {
 func misbehave(t *testing.T, n *node, topic string, each int) (conns []*net.TCPConn) {
 	t.Helper()
 	pull := func(queue int64) []byte {
-		req := protocol.NewRequest(protocol.RequestPullMessage)
+		req := codec.NewRequest(codec.RequestPullMessage)
 		for _, f := range [][2]string{{"consumerGroup", "TOOLS_CONSUMER"}, {"topic", topic}, {"expressionType", "TAG"}, {"subscription", "*"}} {
 			req.Add(f[0], f[1])
 		}
-		for key, v := range map[string]int64{"queueId": queue, "queueOffset": 0, "maxMsgNums": 4096, "sysFlag": protocol.PullSubscription, "commitOffset": 0, "suspendTimeoutMillis": 0, "subVersion": 0} {
+		for key, v := range map[string]int64{"queueId": queue, "queueOffset": 0, "maxMsgNums": 4096, "sysFlag": codec.PullSubscription, "commitOffset": 0, "suspendTimeoutMillis": 0, "subVersion": 0} {
 			req.AddInt(key, v)
 		}
-		return protocol.AppendCommand(nil, req)
+		return codec.AppendCommand(nil, req)
 	}
 	sends := func(int64) []byte {
-		h := protocol.SendHeader{ProducerGroup: []byte("slow"), Topic: []byte("Deaf"), DefaultTopic: []byte("TBW102"), DefaultTopicQueueNums: 1, QueueID: 0}
-		return append(protocol.AppendSendRequest(nil, protocol.RequestSendMessageV2, 1, 0, protocol.JSON, &h, 100), make([]byte, 100)...)
+		h := codec.SendHeader{ProducerGroup: []byte("slow"), Topic: []byte("Deaf"), DefaultTopic: []byte("TBW102"), DefaultTopicQueueNums: 1, QueueID: 0}
+		return append(codec.AppendSendRequest(nil, codec.RequestSendMessageV2, 1, 0, protocol.JSON, &h, 100), make([]byte, 100)...)
 	}
 	half := func(int64) []byte {
 		b := binary.BigEndian.AppendUint32(nil, 16<<20-4)

@@ -19,6 +19,7 @@ import (
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/sim"
 	"rmq/internal/namesrv"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -36,12 +37,12 @@ func TestAccess(t *testing.T) {
 // Proves that users outlive the broker, in a file that other users of the machine cannot read.
 func TestUsersAreStored(t *testing.T) {
 	c := startClusterWith(t, access.Keys(), "broker-a")
-	ask := func(code protocol.RequestCode, name, body string) *protocol.Command {
+	ask := func(code codec.RequestCode, name, body string) *codec.Command {
 		t.Helper()
 		rpc, err := remoting.NewClient(t.Context(), remoting.ClientOptions{Credentials: access.Root, CallTimeout: patience, DialTimeout: patience})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, rpc.Close()) }()
-		req := protocol.NewRequest(code)
+		req := codec.NewRequest(code)
 		req.Add("username", name)
 		req.Body = []byte(body)
 		resp, err := rpc.Call(t.Context(), c.brokers["broker-a"].Addr, req)
@@ -49,7 +50,7 @@ func TestUsersAreStored(t *testing.T) {
 		require.NoError(t, resp.Err())
 		return resp
 	}
-	ask(protocol.RequestAuthCreateUser, "alice", `{"password":"a secret"}`)
+	ask(codec.RequestAuthCreateUser, "alice", `{"password":"a secret"}`)
 	require.NoError(t, c.brokers["broker-a"].Stop())
 	files, err := filepath.Glob(filepath.Join(c.brokers["broker-a"].Store, "config", "users.json*"))
 	require.NoError(t, err)
@@ -60,8 +61,8 @@ func TestUsersAreStored(t *testing.T) {
 		require.Equal(t, os.FileMode(0o600), info.Mode(), name)
 	}
 	require.NoError(t, c.brokers["broker-a"].Launch(t.Context()))
-	require.JSONEq(t, `{"username":"alice","userType":"Normal","userStatus":"enable"}`, string(ask(protocol.RequestAuthGetUser, "alice", "").Body))
-	require.Contains(t, string(ask(protocol.RequestAuthListUser, "", "").Body), `"root"`)
+	require.JSONEq(t, `{"username":"alice","userType":"Normal","userStatus":"enable"}`, string(ask(codec.RequestAuthGetUser, "alice", "").Body))
+	require.Contains(t, string(ask(codec.RequestAuthListUser, "", "").Body), `"root"`)
 }
 
 // Proves that access control begins while a broker runs, and not before somebody could make users; and that a message which a user may
@@ -69,12 +70,12 @@ func TestUsersAreStored(t *testing.T) {
 func TestAccessBeginsLater(t *testing.T) {
 	c := startClusterWith(t, map[string]string{"innerClientAuthenticationCredentials": access.Keys()["innerClientAuthenticationCredentials"]}, "broker-a")
 	b := c.brokers["broker-a"]
-	ask := func(keys auth.Credentials, code protocol.RequestCode, body string, fields ...string) *protocol.Command {
+	ask := func(keys auth.Credentials, code codec.RequestCode, body string, fields ...string) *codec.Command {
 		t.Helper()
 		rpc, err := remoting.NewClient(t.Context(), remoting.ClientOptions{Credentials: keys, CallTimeout: patience, DialTimeout: patience})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, rpc.Close()) }()
-		req := protocol.NewRequest(code)
+		req := codec.NewRequest(code)
 		for i := 0; i < len(fields); i += 2 {
 			req.Add(fields[i], fields[i+1])
 		}
@@ -95,27 +96,27 @@ func TestAccessBeginsLater(t *testing.T) {
 
 	nobody := auth.Credentials{}
 	on := "authenticationEnabled=true\nauthorizationEnabled=true"
-	require.Contains(t, string(ask(nobody, protocol.RequestUpdateBrokerConfig, on).Remark), "no super user")
-	require.NoError(t, ask(nobody, protocol.RequestAuthCreateUser, `{"password":"root-secret","userType":"Super"}`, "username", "root").Err())
-	require.NoError(t, ask(nobody, protocol.RequestUpdateBrokerConfig, on).Err())
-	require.EqualValues(t, protocol.ResponseNoPermission, ask(nobody, protocol.RequestGetBrokerConfig, "").Code)
-	config := ask(access.Root, protocol.RequestGetBrokerConfig, "")
+	require.Contains(t, string(ask(nobody, codec.RequestUpdateBrokerConfig, on).Remark), "no super user")
+	require.NoError(t, ask(nobody, codec.RequestAuthCreateUser, `{"password":"root-secret","userType":"Super"}`, "username", "root").Err())
+	require.NoError(t, ask(nobody, codec.RequestUpdateBrokerConfig, on).Err())
+	require.EqualValues(t, protocol.ResponseNoPermission, ask(nobody, codec.RequestGetBrokerConfig, "").Code)
+	config := ask(access.Root, codec.RequestGetBrokerConfig, "")
 	require.Contains(t, string(config.Body), "innerClientAuthenticationCredentials=******")
 	require.NotContains(t, string(config.Body), access.Node.SecretKey)
 
 	eve := auth.Credentials{AccessKey: "eve", SecretKey: "eve-secret"}
-	require.NoError(t, ask(access.Root, protocol.RequestAuthCreateUser, `{"password":"eve-secret"}`, "username", "eve").Err())
-	require.NoError(t, ask(access.Root, protocol.RequestAuthCreateACL,
+	require.NoError(t, ask(access.Root, codec.RequestAuthCreateUser, `{"password":"eve-secret"}`, "username", "eve").Err())
+	require.NoError(t, ask(access.Root, codec.RequestAuthCreateACL,
 		`{"policies":[{"entries":[{"resource":"Group:eve","actions":["All"],"decision":"Allow"},{"resource":"Topic:Own","actions":["All"],"decision":"Allow"}]}]}`, "subject", "User:eve").Err())
 	at := strconv.FormatInt(id.Pos, 10)
 	for _, who := range []struct {
 		keys auth.Credentials
 		want protocol.ResponseCode
 	}{{eve, protocol.ResponseNoPermission}, {access.Root, protocol.ResponseSuccess}} {
-		require.Equal(t, int32(who.want), ask(who.keys, protocol.RequestViewMessageByID, "", "offset", at, "topic", "Own").Code)
-		require.Equal(t, int32(who.want), ask(who.keys, protocol.RequestConsumerSendMsgBack, "", "offset", at, "group", "eve", "delayLevel", "0", "originTopic", "Own").Code)
+		require.Equal(t, int32(who.want), ask(who.keys, codec.RequestViewMessageByID, "", "offset", at, "topic", "Own").Code)
+		require.Equal(t, int32(who.want), ask(who.keys, codec.RequestConsumerSendMsgBack, "", "offset", at, "group", "eve", "delayLevel", "0", "originTopic", "Own").Code)
 	}
-	require.Contains(t, string(ask(eve, protocol.RequestAuthUpdateUser, `{"userType":"Super"}`, "username", "eve").Remark), "access denied")
+	require.Contains(t, string(ask(eve, codec.RequestAuthUpdateUser, `{"userType":"Super"}`, "username", "eve").Remark), "access denied")
 }
 
 // Proves that a console shows a protected cluster to those who know its password, and nothing of it where it needs none.

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -27,7 +28,7 @@ func TestConsoleInBrowser(t *testing.T) {
 	message := v.links("/messages?topic=Orders")[0]
 	_, group := v.read(v.http.Get(v.url + "/group?name=Shop"))
 	member := html.UnescapeString(regexp.MustCompile(`/client\?[^"]+`).FindString(group))
-	_, err := a.Invoke(t.Context(), c.brokers["broker-a"].Addr, protocol.RequestAuthCreateUser, &protocol.UserHeader{Username: "alice"}, []byte(`{"password":"secret"}`))
+	_, err := codec.Invoke(t.Context(), a, c.brokers["broker-a"].Addr, codec.RequestAuthCreateUser, &codec.UserHeader{Username: "alice"}, []byte(`{"password":"secret"}`))
 	require.NoError(t, err)
 
 	b.do("Emulation.setTimezoneOverride", map[string]any{"timezoneId": "Asia/Shanghai"})
@@ -172,7 +173,7 @@ func TestConsoleTeamsInBrowser(t *testing.T) {
 	require.Equal(t, false, b.eval(isOld))
 
 	b.loaded(func() {
-		c.ask(protocol.RequestAuthUpdateUser, &protocol.UserHeader{Username: "blue"}, &protocol.UserInfo{UserStatus: "disable"})
+		c.ask(codec.RequestAuthUpdateUser, &codec.UserHeader{Username: "blue"}, &codec.UserInfo{UserStatus: "disable"})
 	})
 	require.Contains(t, b.text(), "Log in")
 	require.NotContains(t, b.text(), "blue-")

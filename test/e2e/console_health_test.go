@@ -8,7 +8,7 @@ import (
 
 	"rmq/internal/front/overview"
 	"rmq/internal/lab/labtest"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Proves that the pages of users compare the masters, and that they and the first page name a master that has gone.
@@ -16,8 +16,8 @@ func TestConsoleNamesMissingMaster(t *testing.T) {
 	c := startCluster(t, "broker-a", "broker-b")
 	v := c.visit()
 	a, b := c.brokers["broker-a"].Addr, c.brokers["broker-b"].Addr
-	require.NoError(t, overview.Ask(t.Context(), c.Client().Admin(), b, protocol.RequestAuthCreateUser,
-		&protocol.UserHeader{Username: "eve"}, &protocol.UserInfo{Password: "eve-secret"}, nil))
+	require.NoError(t, overview.Ask(t.Context(), c.Client().Admin(), b, codec.RequestAuthCreateUser,
+		&codec.UserHeader{Username: "eve"}, &codec.UserInfo{Password: "eve-secret"}, nil))
 	for _, path := range []string{"/users", "/user?cluster=DefaultCluster&name=eve"} {
 		require.Contains(t, v.page(path), "user eve exists at "+b+" and not at "+a)
 	}

@@ -14,6 +14,7 @@ import (
 	"rmq/internal/front/overview"
 	"rmq/internal/front/proxy"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
 	"rmq/remoting/protocol"
 	"rmq/replication/modes"
@@ -66,8 +67,8 @@ func (c *cluster) fillPops(grpc string) {
 	settings := client5.Wish{Group: "Agents", Topic: "Chats"}.Settings()
 	settings.ClientType = v2.ClientType_LITE_PUSH_CONSUMER.Enum()
 	client5.New(t, "agent-1", "broker-a", grpc).Announce(t, settings)
-	require.NoError(t, overview.Ask(ctx, a, addr, protocol.RequestLiteSubscriptionCtl, nil, protocol.LiteSubscriptionBody{SubscriptionSet: []protocol.LiteSubscription{
-		{Action: protocol.LitePartialAdd, ClientID: "agent-1", Group: "Agents", Topic: "Chats", LiteTopicSet: []string{"session-1", "session-2"}},
+	require.NoError(t, overview.Ask(ctx, a, addr, codec.RequestLiteSubscriptionCtl, nil, codec.LiteSubscriptionBody{SubscriptionSet: []codec.LiteSubscription{
+		{Action: codec.LitePartialAdd, ClientID: "agent-1", Group: "Agents", Topic: "Chats", LiteTopicSet: []string{"session-1", "session-2"}},
 	}}, nil))
 	p := c.Producer()
 	for i := range 60 {
@@ -133,11 +134,11 @@ func TestConsoleListsLaggingGroupsFirst(t *testing.T) {
 	// A broker that is registered and takes no connections.
 	port, err := freeport.Take(t.Context(), 1)
 	require.NoError(t, err)
-	down := &protocol.RegisterBrokerHeader{BrokerName: "down", BrokerAddr: fmt.Sprint("127.0.0.1:", port), ClusterName: "DefaultCluster"}
-	body := protocol.RegisterBrokerBody{TopicConfigSerializeWrapper: protocol.TopicConfigWrapper{TopicConfigTable: map[string]*protocol.TopicConfig{
+	down := &codec.RegisterBrokerHeader{BrokerName: "down", BrokerAddr: fmt.Sprint("127.0.0.1:", port), ClusterName: "DefaultCluster"}
+	body := codec.RegisterBrokerBody{TopicConfigSerializeWrapper: protocol.TopicConfigWrapper{TopicConfigTable: map[string]*protocol.TopicConfig{
 		"A": protocol.NewTopicConfig("A", 1), "B": protocol.NewTopicConfig("B", 1),
 	}}}
-	require.NoError(t, overview.Ask(t.Context(), a, c.NameServer, protocol.RequestRegisterBroker, down, body, nil))
+	require.NoError(t, overview.Ask(t.Context(), a, c.NameServer, codec.RequestRegisterBroker, down, body, nil))
 	require.Contains(t, v.page("/groups"), "Some consumer groups may be missing: ")
 }
 

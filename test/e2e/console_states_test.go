@@ -10,6 +10,7 @@ import (
 
 	"rmq/client"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -44,12 +45,12 @@ func TestConsoleCausesOfLag(t *testing.T) {
 	require.Equal(t, map[string]string{"quota.send.messages": "9"}, cfg.Attributes)
 	require.Contains(t, v.as("red").press("/group?name=red-billing", "change", "group", "red-billing", "retryMaxTimes", "1"), "access denied")
 
-	c.ask(protocol.RequestAuthUpdateUser, &protocol.UserHeader{Username: "blue"}, &protocol.UserInfo{Attributes: "+quota.receive.messages=4"})
+	c.ask(codec.RequestAuthUpdateUser, &codec.UserHeader{Username: "blue"}, &codec.UserInfo{Attributes: "+quota.receive.messages=4"})
 	labtest.Eventually(t, patience, "the user's quota", func() bool {
 		blue.page("/messages?topic=blue-orders")
 		return strings.Contains(blue.page(group), "limited by the quota of user blue")
 	})
-	c.ask(protocol.RequestAuthDeleteACL, &protocol.ACLHeader{Subject: "User:blue", Resource: "Topic:blue-*"}, nil)
+	c.ask(codec.RequestAuthDeleteACL, &codec.ACLHeader{Subject: "User:blue", Resource: "Topic:blue-*"}, nil)
 	labtest.Eventually(t, patience, "the member is removed", func() bool { return strings.Contains(blue.page(group), "No member") })
 	require.Contains(t, v.as("root").page(group), "user blue may not consume: it has no right to topic blue-orders")
 }
@@ -80,12 +81,12 @@ func TestConsoleStatesOfMessages(t *testing.T) {
 		require.Len(t, found, 1, query)
 		require.Regexp(t, `(?s)waiting: it is due at.*red-later`, red.page(found[0]))
 	}
-	c.ask(protocol.RequestRecallMessage, &protocol.RecallMessageHeader{Group: "P", Topic: "red-orders", Handle: timed.RecallHandle}, nil)
+	c.ask(codec.RequestRecallMessage, &codec.RecallMessageHeader{Group: "P", Topic: "red-orders", Handle: timed.RecallHandle}, nil)
 	require.Contains(t, red.page("/messages?topic=red-orders&key=t"), "recalled")
 
 	for outcome, want := range map[int32]string{8: "|broker-a 0|3|", 12: "rolled back"} {
 		key := fmt.Sprint("tx", outcome)
-		resp, err := c.root.Invoke(t.Context(), c.addr, protocol.RequestSendMessage, &halfHeader{
+		resp, err := codec.Invoke(t.Context(), c.root, c.addr, codec.RequestSendMessage, &halfHeader{
 			Group: "P", Topic: "red-orders", Default: "TBW102", SysFlag: 4,
 			Properties: "TRAN_MSG\x01true\x02PGROUP\x01P\x02UNIQ_KEY\x01" + key + "\x02",
 		}, []byte("half"))
@@ -96,7 +97,7 @@ func TestConsoleStatesOfMessages(t *testing.T) {
 
 		id, err := message.ParseID(resp.GetString("msgId"))
 		require.NoError(t, err)
-		c.ask(protocol.RequestEndTransaction, &endHeader{"P", resp.GetString("queueOffset"), id.Pos, outcome, key}, nil)
+		c.ask(codec.RequestEndTransaction, &endHeader{"P", resp.GetString("queueOffset"), id.Pos, outcome, key}, nil)
 		labtest.Eventually(t, patience, want, func() bool { return strings.Contains(red.page(search), want) })
 		require.Len(t, red.links(search), 1)
 	}

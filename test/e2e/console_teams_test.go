@@ -19,6 +19,7 @@ import (
 	"rmq/internal/front/overview"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/sim"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 	"rmq/replication/modes"
 	"rmq/test/internal/access"
@@ -63,23 +64,23 @@ func startTeams(t *testing.T) *teams {
 	return c
 }
 
-func (c *teams) ask(code protocol.RequestCode, header, body any) {
+func (c *teams) ask(code codec.RequestCode, header, body any) {
 	c.T.Helper()
 	require.NoError(c.T, overview.Ask(c.T.Context(), c.root, c.addr, code, header, body, nil))
 }
 
 func (c *teams) user(name string) {
 	c.T.Helper()
-	c.ask(protocol.RequestAuthCreateUser, &protocol.UserHeader{Username: name}, &protocol.UserInfo{Password: name + "-secret"})
+	c.ask(codec.RequestAuthCreateUser, &codec.UserHeader{Username: name}, &codec.UserInfo{Password: name + "-secret"})
 }
 
 func (c *teams) allow(user, actions string, from []string, resources ...string) {
 	c.T.Helper()
-	var p protocol.PolicyInfo
+	var p codec.PolicyInfo
 	for _, r := range resources {
-		p.Entries = append(p.Entries, protocol.PolicyEntryInfo{Resource: r, Actions: strings.Fields(actions), SourceIPs: from, Decision: "Allow"})
+		p.Entries = append(p.Entries, codec.PolicyEntryInfo{Resource: r, Actions: strings.Fields(actions), SourceIPs: from, Decision: "Allow"})
 	}
-	c.ask(protocol.RequestAuthCreateACL, &protocol.ACLHeader{Subject: "User:" + user}, &protocol.ACLInfo{Policies: []protocol.PolicyInfo{p}})
+	c.ask(codec.RequestAuthCreateACL, &codec.ACLHeader{Subject: "User:" + user}, &codec.ACLInfo{Policies: []codec.PolicyInfo{p}})
 }
 
 func (c *teams) topic(name string) {
@@ -111,7 +112,7 @@ func (c *teams) sendBack(group string, sent *client.SendResult, level int32) {
 	c.T.Helper()
 	m, err := c.root.MessageByOffsetID(c.T.Context(), sent.OffsetID)
 	require.NoError(c.T, err)
-	c.ask(protocol.RequestConsumerSendMsgBack, &protocol.SendBackHeader{Group: group, Offset: m.CommitLogOffset, DelayLevel: level}, nil)
+	c.ask(codec.RequestConsumerSendMsgBack, &codec.SendBackHeader{Group: group, Offset: m.CommitLogOffset, DelayLevel: level}, nil)
 }
 
 // join makes a member of a group that consumes nothing by itself.
@@ -120,13 +121,13 @@ func (c *teams) join(user, group, topic string) *client.Admin {
 	a := c.Client(func(o *client.Options) {
 		o.Credentials = auth.Credentials{AccessKey: user, SecretKey: user + "-secret"}
 	}).Admin()
-	beat := &protocol.HeartbeatData{ClientID: user + "-client", ConsumerDataSet: []protocol.ConsumerData{{
+	beat := &codec.HeartbeatData{ClientID: user + "-client", ConsumerDataSet: []codec.ConsumerData{{
 		GroupName:           group,
-		ConsumeType:         protocol.ConsumePassively,
+		ConsumeType:         codec.ConsumePassively,
 		MessageModel:        "CLUSTERING",
 		SubscriptionDataSet: []protocol.SubscriptionData{{Topic: topic, SubString: "*"}},
 	}}}
-	require.NoError(c.T, overview.Ask(c.T.Context(), a, c.addr, protocol.RequestHeartBeat, nil, beat, nil))
+	require.NoError(c.T, overview.Ask(c.T.Context(), a, c.addr, codec.RequestHeartBeat, nil, beat, nil))
 	c.routed("%RETRY%" + group)
 	return a
 }
@@ -206,9 +207,9 @@ func TestConsoleTeams(t *testing.T) {
 	code, _ := v.read(v.http.PostForm(blue.url+"/topics", url.Values{"do": {"make"}, "token": {formToken.FindStringSubmatch(page)[1]}}))
 	require.Equal(t, http.StatusForbidden, code, "the token of another login")
 
-	c.ask(protocol.RequestAuthDeleteACL, &protocol.ACLHeader{Subject: "User:red", Resource: "Topic:red-*"}, nil)
+	c.ask(codec.RequestAuthDeleteACL, &codec.ACLHeader{Subject: "User:red", Resource: "Topic:red-*"}, nil)
 	require.NotContains(t, red.page("/topics"), "red-orders")
-	c.ask(protocol.RequestAuthDeleteUser, &protocol.UserHeader{Username: "red"}, nil)
+	c.ask(codec.RequestAuthDeleteUser, &codec.UserHeader{Username: "red"}, nil)
 	require.Equal(t, http.StatusUnauthorized, red.status("/topics"))
 	require.Contains(t, c.logged.String(), `msg="console login failed" user=red`)
 	require.NotContains(t, c.logged.String(), "-secret")

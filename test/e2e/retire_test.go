@@ -10,6 +10,7 @@ import (
 	"rmq/internal/front/overview"
 	"rmq/internal/front/userdiff"
 	"rmq/internal/lab/sim"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -20,9 +21,9 @@ func TestWipedAndRetiredBroker(t *testing.T) {
 	c.Topic("T", 1)
 	ctx := t.Context()
 	admin := c.Client().Admin()
-	tell := func(code protocol.RequestCode) {
+	tell := func(code codec.RequestCode) {
 		require.EventuallyWithT(t, func(t *assert.CollectT) {
-			require.NoError(t, overview.Ask(ctx, admin, c.NameServer, code, &protocol.WritePermHeader{BrokerName: "a"}, nil, nil))
+			require.NoError(t, overview.Ask(ctx, admin, c.NameServer, code, &codec.WritePermHeader{BrokerName: "a"}, nil, nil))
 		}, patience, time.Millisecond)
 	}
 	has := func(topic string, perm int32) {
@@ -33,7 +34,7 @@ func TestWipedAndRetiredBroker(t *testing.T) {
 		}, patience, time.Millisecond)
 	}
 
-	tell(protocol.RequestWipeWritePermOfBroker)
+	tell(codec.RequestWipeWritePermOfBroker)
 	moving := protocol.NewTopicConfig("Moving", 1)
 	moving.Perm = protocol.PermRead
 	require.NoError(t, admin.CreateTopics(ctx, c.Brokers[0], []*protocol.TopicConfig{moving, protocol.NewTopicConfig("New", 1)}))
@@ -62,11 +63,11 @@ func TestWipedAndRetiredBroker(t *testing.T) {
 	admin = c.Client().Admin()
 	has("T", protocol.PermRead)
 
-	tell(protocol.RequestAddWritePermOfBroker)
+	tell(codec.RequestAddWritePermOfBroker)
 	has("T", protocol.PermRead|protocol.PermWrite)
 	has("Moving", protocol.PermRead)
 
-	tell(protocol.RequestWipeWritePermOfBroker)
+	tell(codec.RequestWipeWritePermOfBroker)
 	require.NoError(t, admin.DeleteTopics(ctx, "DefaultCluster", []string{"T", "Moving"}))
 	require.Empty(t, stop(), "it is closed, and has no topics")
 }

@@ -13,6 +13,7 @@ import (
 
 	"rmq/internal/base/run"
 	"rmq/internal/lab/ledger"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -93,7 +94,7 @@ func (b *books) enter(e *entry) {
 }
 
 // answer notes what the client was told.
-func (b *books) answer(e *entry, resp *protocol.Command, err error) {
+func (b *books) answer(e *entry, resp *codec.Command, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	e.at = time.Now()
@@ -253,7 +254,7 @@ func (b *books) finish(group, body string) {
 
 // auditTables looks for what operators were told to be there.
 func (b *books) auditTables(leader *machine) error {
-	for kind, code := range map[string]protocol.RequestCode{"topic": protocol.RequestGetAllTopicConfig, "group": protocol.RequestGetAllSubscriptionGroupConfig} {
+	for kind, code := range map[string]codec.RequestCode{"topic": codec.RequestGetAllTopicConfig, "group": codec.RequestGetAllSubscriptionGroupConfig} {
 		resp, err := b.w.clients.Call(leader, request(code))
 		if err != nil {
 			return broken("unreadable", "%ss of %s: %v", kind, leader.ID, err)
@@ -289,7 +290,7 @@ func (b *books) consume(m *machine) (n int, err error) {
 			n += len(all)
 			from = next
 		}
-		if _, err := b.w.clients.Call(m, request(protocol.RequestUpdateConsumerOffset, "consumerGroup", group, "topic", topic, "queueId", id,
+		if _, err := b.w.clients.Call(m, request(codec.RequestUpdateConsumerOffset, "consumerGroup", group, "topic", topic, "queueId", id,
 			"commitOffset", strconv.FormatInt(from, 10))); err != nil {
 			return n, err
 		}
@@ -299,7 +300,7 @@ func (b *books) consume(m *machine) (n int, err error) {
 
 // committed returns the offset at which a new member of a group begins.
 func (b *books) committed(m *machine, group string, queue int) (int64, error) {
-	resp, err := b.w.clients.Call(m, request(protocol.RequestQueryConsumerOffset, "consumerGroup", group, "topic", topic, "queueId", strconv.Itoa(queue)))
+	resp, err := b.w.clients.Call(m, request(codec.RequestQueryConsumerOffset, "consumerGroup", group, "topic", topic, "queueId", strconv.Itoa(queue)))
 	if err != nil || resp.Code != int32(protocol.ResponseSuccess) {
 		return 0, err
 	}
@@ -343,7 +344,7 @@ func (b *books) follow(ctx context.Context) {
 		}
 		committed = now
 		for queue := range queues {
-			_, _ = b.w.clients.Call(leader, request(protocol.RequestUpdateConsumerOffset, "consumerGroup", stays, "topic", topic, // it comes again
+			_, _ = b.w.clients.Call(leader, request(codec.RequestUpdateConsumerOffset, "consumerGroup", stays, "topic", topic, // it comes again
 				"queueId", strconv.Itoa(queue), "commitOffset", strconv.FormatInt(next[queue], 10)))
 		}
 	}

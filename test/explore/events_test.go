@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"rmq/internal/base/run"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -212,7 +213,7 @@ func (w *world) transaction(outcome message.SysFlag) {
 	}
 	half := e.told
 	e.told = unknown
-	end, err := w.clients.Call(leader, request(protocol.RequestEndTransaction, "producerGroup", "PG", "tranStateTableOffset", resp.GetString("queueOffset"),
+	end, err := w.clients.Call(leader, request(codec.RequestEndTransaction, "producerGroup", "PG", "tranStateTableOffset", resp.GetString("queueOffset"),
 		"commitLogOffset", strconv.FormatInt(e.pos, 10), "commitOrRollback", strconv.Itoa(int(outcome)), "msgId", e.body))
 	if err == nil && end.Code == int32(protocol.ResponseSuccess) {
 		e.told = half
@@ -224,12 +225,12 @@ func (w *world) transaction(outcome message.SysFlag) {
 func (w *world) administer() error {
 	leader := w.leader()
 	name := fmt.Sprintf("made-%d", len(w.books.entries))
-	resp, err := w.clients.Call(leader, request(protocol.RequestUpdateAndCreateTopic, "topic", name, "defaultTopic", "TBW102", "readQueueNums", "1",
+	resp, err := w.clients.Call(leader, request(codec.RequestUpdateAndCreateTopic, "topic", name, "defaultTopic", "TBW102", "readQueueNums", "1",
 		"writeQueueNums", "1", "perm", "6", "topicFilterType", "SINGLE_TAG", "topicSysFlag", "0", "order", "false"))
 	if err == nil && resp.Code == int32(protocol.ResponseSuccess) {
 		w.books.table("topic", name, leader)
 	}
-	req := request(protocol.RequestUpdateAndCreateSubscriptionGroup)
+	req := request(codec.RequestUpdateAndCreateSubscriptionGroup)
 	req.Body = []byte(`{"groupName":"` + name + `"}`)
 	resp, err = w.clients.Call(leader, req)
 	if err == nil && resp.Code == int32(protocol.ResponseSuccess) {

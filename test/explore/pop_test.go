@@ -15,6 +15,7 @@ import (
 
 	"rmq/internal/base/run"
 	"rmq/internal/lab/ledger"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -132,9 +133,9 @@ func (p *poppers) faithful(ctx context.Context, rng *rand.Rand) {
 		}
 		if now.Sub(beat) > 2*time.Second {
 			beat = now
-			req := protocol.NewRequest(protocol.RequestHeartBeat)
-			req.Body = protocol.EncodeBody(protocol.HeartbeatData{ClientID: id, ConsumerDataSet: []protocol.ConsumerData{{
-				GroupName: popGroup, ConsumeType: protocol.ConsumePassively, MessageModel: protocol.Clustering, ConsumeFromWhere: protocol.ConsumeFromLastOffset,
+			req := codec.NewRequest(codec.RequestHeartBeat)
+			req.Body = codec.EncodeBody(codec.HeartbeatData{ClientID: id, ConsumerDataSet: []codec.ConsumerData{{
+				GroupName: popGroup, ConsumeType: codec.ConsumePassively, MessageModel: codec.Clustering, ConsumeFromWhere: codec.ConsumeFromLastOffset,
 				SubscriptionDataSet: []protocol.SubscriptionData{{Topic: topic, SubString: "*", ExpressionType: protocol.ExpressionTag, TagsSet: []string{}, CodeSet: []int32{}}},
 			}}})
 			_, _ = p.w.clients.Call(leader, req) // the next one comes soon
@@ -156,7 +157,7 @@ func (p *poppers) faithful(ctx context.Context, rng *rand.Rand) {
 		}
 	}
 	if leader := p.w.leader(); leader != nil {
-		_, _ = p.w.clients.Call(leader, request(protocol.RequestUnregisterClient, "clientID", id, "consumerGroup", popGroup)) // else its connection says so
+		_, _ = p.w.clients.Call(leader, request(codec.RequestUnregisterClient, "clientID", id, "consumerGroup", popGroup)) // else its connection says so
 	}
 }
 
@@ -190,7 +191,7 @@ func (p *poppers) pop(leader *machine, invisible, poll time.Duration, more ...st
 	if p.w.set.tier {
 		initMode = "0"
 	}
-	req := request(protocol.RequestPopMessage, append([]string{
+	req := request(codec.RequestPopMessage, append([]string{
 		"consumerGroup", popGroup, "topic", topic, "queueId", "-1", "maxMsgNums", "8", "invisibleTime", strconv.FormatInt(invisible.Milliseconds(), 10),
 		"pollTime", strconv.FormatInt(poll.Milliseconds(), 10), "bornTime", strconv.FormatInt(time.Now().UnixMilli(), 10), "initMode", initMode,
 	}, more...)...)
@@ -205,8 +206,8 @@ func (p *poppers) pop(leader *machine, invisible, poll time.Duration, more ...st
 	default:
 		return nil, resp.Err()
 	}
-	var h protocol.PopMessageResponse
-	if err := protocol.DecodeExt(resp, &h); err != nil {
+	var h codec.PopMessageResponse
+	if err := codec.DecodeExt(resp, &h); err != nil {
 		return nil, err
 	}
 	p.w.books.note(leader) // a second master may have been promoted meanwhile, and given out the same receipts
@@ -273,7 +274,7 @@ func (p *poppers) came(h hand) int {
 
 // ack acknowledges a message, and reports whether that is known to be done with, one way or the other.
 func (p *poppers) ack(leader *machine, h hand) bool {
-	resp, err := p.w.clients.Call(leader, request(protocol.RequestAckMessage, "consumerGroup", popGroup, "topic", topic, "queueId", strconv.Itoa(int(h.queue)),
+	resp, err := p.w.clients.Call(leader, request(codec.RequestAckMessage, "consumerGroup", popGroup, "topic", topic, "queueId", strconv.Itoa(int(h.queue)),
 		"offset", strconv.FormatInt(h.offset, 10), "extraInfo", h.receipt))
 	switch {
 	case err != nil:
@@ -301,7 +302,7 @@ func (p *poppers) hide(leader *machine, h hand, d time.Duration) bool {
 	times := s.times
 	s.hidden = nil // from now on it may come
 	p.mu.Unlock()
-	resp, err := p.w.clients.Call(leader, request(protocol.RequestChangeMessageInvisibleTime, "consumerGroup", popGroup, "topic", topic, "queueId", strconv.Itoa(int(h.queue)),
+	resp, err := p.w.clients.Call(leader, request(codec.RequestChangeMessageInvisibleTime, "consumerGroup", popGroup, "topic", topic, "queueId", strconv.Itoa(int(h.queue)),
 		"offset", strconv.FormatInt(h.offset, 10), "extraInfo", h.receipt, "invisibleTime", strconv.FormatInt(d.Milliseconds(), 10)))
 	var e *entry
 	if err == nil && resp.Code == int32(protocol.ResponseSuccess) {

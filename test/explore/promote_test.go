@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -54,12 +55,12 @@ func (w *world) promote() error {
 }
 
 func (w *world) askToLead(m *machine, fields ...string) (r protocol.PromoteResponse, err error) {
-	resp, err := w.clients.Call(m, request(protocol.RequestPromoteReplica, fields...))
+	resp, err := w.clients.Call(m, request(codec.RequestPromoteReplica, fields...))
 	if err == nil {
 		err = resp.Err()
 	}
 	if err == nil {
-		err = protocol.DecodeExt(resp, &r)
+		err = codec.DecodeExt(resp, &r)
 	}
 	w.log.note("%s is asked to lead: %+v %v", m.ID, r, err)
 	return r, err
@@ -68,7 +69,7 @@ func (w *world) askToLead(m *machine, fields ...string) (r protocol.PromoteRespo
 func (w *world) transfer(leader *machine, peer string) {
 	if leader != nil {
 		w.books.planHandOver(leader)
-		resp, err := w.clients.Call(leader, request(protocol.RequestTransferLeader, "peer", peer))
+		resp, err := w.clients.Call(leader, request(codec.RequestTransferLeader, "peer", peer))
 		w.log.note("the lead is given to %s: %v %v", peer, resp, err)
 	}
 }
@@ -84,8 +85,8 @@ func (w *world) listsSuccessor(m *machine) bool {
 		return false
 	}
 	var info protocol.ClusterInfo
-	resp, err := w.clients.Call(address(w.cluster.Spec.NameServer), request(protocol.RequestGetBrokerClusterInfo))
-	if err != nil || protocol.DecodeBody(resp.Body, &info) != nil {
+	resp, err := w.clients.Call(address(w.cluster.Spec.NameServer), request(codec.RequestGetBrokerClusterInfo))
+	if err != nil || codec.DecodeBody(resp.Body, &info) != nil {
 		return false
 	}
 	for _, b := range info.BrokerAddrTable {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -42,16 +43,16 @@ func ourFrames() [][]byte {
 	for _, s := range []protocol.Serialize{protocol.JSON, protocol.Binary} {
 		id := []byte("0A00000100002A9F0000000000001234")
 		frames = append(frames,
-			protocol.AppendSendResponse(nil, 7, s, protocol.ResponseSuccess, "", &protocol.SendResponse{MsgID: id, QueueID: 3, QueueOffset: 1 << 40, TransactionID: id}),
-			protocol.AppendSendResponse(nil, 8, s, protocol.ResponseSystemBusy, "[REJECTREQUEST] \"flush\" \\ \x01\x1f 忙 😀", &protocol.SendResponse{}),
-			append(protocol.AppendPullResponse(nil, 9, s, protocol.ResponseSuccess, "FOUND", &protocol.PullResponse{NextBeginOffset: 5, MaxOffset: 9}, 3), 0, 1, 0xff),
-			protocol.AppendPullRequest(nil, protocol.RequestPullMessage, 10, s, &protocol.PullHeader{ConsumerGroup: []byte("G"), Topic: []byte("%RETRY%G"), Subscription: []byte("a || \"b\"")}),
-			append(protocol.AppendSendRequest(nil, protocol.RequestSendMessageV2, 11, 2, s, &protocol.SendHeader{Topic: []byte("T"), Properties: []byte("K\x01v\x02订\x01单\x02")}, 1), 'x'))
-		c := protocol.NewRequest(protocol.RequestNotifyConsumerIDsChanged)
+			codec.AppendSendResponse(nil, 7, s, protocol.ResponseSuccess, "", &codec.SendResponse{MsgID: id, QueueID: 3, QueueOffset: 1 << 40, TransactionID: id}),
+			codec.AppendSendResponse(nil, 8, s, protocol.ResponseSystemBusy, "[REJECTREQUEST] \"flush\" \\ \x01\x1f 忙 😀", &codec.SendResponse{}),
+			append(codec.AppendPullResponse(nil, 9, s, protocol.ResponseSuccess, "FOUND", &codec.PullResponse{NextBeginOffset: 5, MaxOffset: 9}, 3), 0, 1, 0xff),
+			codec.AppendPullRequest(nil, codec.RequestPullMessage, 10, s, &codec.PullHeader{ConsumerGroup: []byte("G"), Topic: []byte("%RETRY%G"), Subscription: []byte("a || \"b\"")}),
+			append(codec.AppendSendRequest(nil, codec.RequestSendMessageV2, 11, 2, s, &codec.SendHeader{Topic: []byte("T"), Properties: []byte("K\x01v\x02订\x01单\x02")}, 1), 'x'))
+		c := codec.NewRequest(codec.RequestNotifyConsumerIDsChanged)
 		c.Serialize, c.Opaque = s, -1
 		c.MarkOneway()
-		protocol.EncodeExt(c, protocol.ConsumerGroupHeader{ConsumerGroup: "组"})
-		frames = append(frames, protocol.AppendCommand(nil, c))
+		codec.EncodeExt(c, codec.ConsumerGroupHeader{ConsumerGroup: "组"})
+		frames = append(frames, codec.AppendCommand(nil, c))
 	}
 	return frames
 }
@@ -71,8 +72,8 @@ func TestFramesDecoded(t *testing.T) {
 				Ext                         map[string]string
 			}
 			require.NoError(t, json.Unmarshal([]byte(answer), &got), answer)
-			var c protocol.Command
-			require.NoError(t, protocol.ParseCommand(ourFrames()[i][4:], &c))
+			var c codec.Command
+			require.NoError(t, codec.ParseCommand(ourFrames()[i][4:], &c))
 			require.Equal(t, []int32{c.Code, c.Version, c.Opaque, c.Flag}, []int32{got.Code, got.Version, got.Opaque, got.Flag})
 			require.Equal(t, "GO", got.Language)
 			ext := map[string]string{}
@@ -102,14 +103,14 @@ func TestFramesDecoded(t *testing.T) {
 // TestFramesBodies proves that RemotingSerializable reads our bodies whole: it writes them again as it wrote its own.
 func TestFramesBodies(t *testing.T) {
 	bodies := map[string]any{
-		"HeartbeatData": &protocol.HeartbeatData{}, "LockBatchRequestBody": &protocol.LockBatchBody{}, "LockBatchResponseBody": &protocol.LockBatchResponseBody{},
+		"HeartbeatData": &codec.HeartbeatData{}, "LockBatchRequestBody": &codec.LockBatchBody{}, "LockBatchResponseBody": &codec.LockBatchResponseBody{},
 		"ConsumerConnection": &protocol.ConsumerConnection{}, "ProducerConnection": &protocol.ProducerConnection{}, "TopicConfigWrapper": &protocol.TopicConfigWrapper{},
-		"TopicRouteData": &protocol.TopicRouteData{}, "ClusterInfo": &protocol.ClusterInfo{}, "KVTable": &protocol.KVTable{}, "TopicList": &protocol.TopicList{},
+		"TopicRouteData": &protocol.TopicRouteData{}, "ClusterInfo": &protocol.ClusterInfo{}, "KVTable": &codec.KVTable{}, "TopicList": &codec.TopicList{},
 		"SubscriptionGroupConfig": &protocol.SubscriptionGroupConfig{}, "TopicStatsTable": &protocol.TopicStatsTable{}, "ConsumeStats": &protocol.ConsumeStats{},
-		"ConsumeStatsList": &protocol.ConsumeStatsList{}, "ResetOffsetBody": &protocol.ResetOffsetBody{}, "GetConsumerStatusBody": &protocol.ConsumerStatusBody{},
-		"ConsumerOffsetSerializeWrapper": &protocol.ConsumerOffsetWrapper{}, "BrokerStatsData": &protocol.BrokerStatsData{}, "ConsumerRunningInfo": &protocol.ConsumerRunningInfo{},
-		"ConsumeMessageDirectlyResult": &protocol.ConsumeMessageDirectlyResult{}, "QueryConsumeTimeSpanBody": &protocol.ConsumeTimeSpanBody{},
-		"QueryConsumeQueueResponseBody": &protocol.QueryConsumeQueueBody{}, "GroupList": &protocol.GroupList{},
+		"ConsumeStatsList": &codec.ConsumeStatsList{}, "ResetOffsetBody": &codec.ResetOffsetBody{}, "GetConsumerStatusBody": &codec.ConsumerStatusBody{},
+		"ConsumerOffsetSerializeWrapper": &codec.ConsumerOffsetWrapper{}, "BrokerStatsData": &codec.BrokerStatsData{}, "ConsumerRunningInfo": &codec.ConsumerRunningInfo{},
+		"ConsumeMessageDirectlyResult": &protocol.ConsumeMessageDirectlyResult{}, "QueryConsumeTimeSpanBody": &codec.ConsumeTimeSpanBody{},
+		"QueryConsumeQueueResponseBody": &codec.QueryConsumeQueueBody{}, "GroupList": &codec.GroupList{},
 	}
 	for line, version := range frameLines {
 		f, err := os.Open(filepath.Join("..", "compat", "testdata", "wire", "client-"+version+".jsonl"))
@@ -123,8 +124,8 @@ func TestFramesBodies(t *testing.T) {
 			if !ok {
 				continue
 			}
-			require.NoError(t, protocol.DecodeBody([]byte(sample.Body), v))
-			lines = append(lines, sample.Class+"\t"+string(protocol.EncodeBody(v)))
+			require.NoError(t, codec.DecodeBody([]byte(sample.Body), v))
+			lines = append(lines, sample.Class+"\t"+string(codec.EncodeBody(v)))
 			want = append(want, sample.Body)
 		}
 		require.Len(t, lines, len(bodies))

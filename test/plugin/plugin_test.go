@@ -13,6 +13,7 @@ import (
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/measure/results"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -87,7 +88,7 @@ func TestFifthMode(t *testing.T) {
 		defer func() { require.NoError(t, client.Close()) }()
 		labtest.Eventually(t, time.Minute, "the tail has the topic, which is a record of the log", func() bool {
 			var topics protocol.TopicConfigWrapper
-			err := cluster.Ask(t.Context(), client, tail, protocol.NewRequest(protocol.RequestGetAllTopicConfig), &topics)
+			err := cluster.Ask(t.Context(), client, tail, codec.NewRequest(codec.RequestGetAllTopicConfig), &topics)
 			_, ok := topics.TopicConfigTable["Orders"]
 			return err == nil && ok
 		})

@@ -11,6 +11,7 @@ import (
 
 	"rmq/internal/lab/ledger"
 	"rmq/internal/lab/virtual"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -31,7 +32,7 @@ type sent struct {
 var payload = ledger.NewPayload(runID, 4000, 1, 1)
 
 // call sends a request to the leader. A response other than success is returned with an error.
-func (w *world) call(req *protocol.Command) (*protocol.Command, error) {
+func (w *world) call(req *codec.Command) (*codec.Command, error) {
 	resp, err := w.client.Call(w.leader(), req)
 	if err != nil {
 		return nil, err
@@ -40,7 +41,7 @@ func (w *world) call(req *protocol.Command) (*protocol.Command, error) {
 }
 
 // insist repeats a request until it succeeds.
-func (w *world) insist(req *protocol.Command) {
+func (w *world) insist(req *codec.Command) {
 	err := retry(time.Second, func() error {
 		_, err := w.call(req)
 		return err
@@ -51,19 +52,19 @@ func (w *world) insist(req *protocol.Command) {
 }
 
 func (w *world) createGroup() {
-	req := virtual.Request(protocol.RequestUpdateAndCreateSubscriptionGroup)
+	req := virtual.Request(codec.RequestUpdateAndCreateSubscriptionGroup)
 	req.Body = []byte(`{"groupName":"` + group + `"}`)
 	w.insist(req)
 }
 
 func (w *world) createTopic(topic string, fields ...string) {
-	w.insist(virtual.Request(protocol.RequestUpdateAndCreateTopic, append(fields, "topic", topic, "defaultTopic", "TBW102",
+	w.insist(virtual.Request(codec.RequestUpdateAndCreateTopic, append(fields, "topic", topic, "defaultTopic", "TBW102",
 		"readQueueNums", "1", "writeQueueNums", "1", "perm", "6", "topicFilterType", "SINGLE_TAG", "order", "false")...))
 	w.insist(commitRequest(topic, 0))
 }
 
-func commitRequest(topic string, offset int64) *protocol.Command {
-	return virtual.Request(protocol.RequestUpdateConsumerOffset, "consumerGroup", group, "topic", topic, "queueId", "0",
+func commitRequest(topic string, offset int64) *codec.Command {
+	return virtual.Request(codec.RequestUpdateConsumerOffset, "consumerGroup", group, "topic", topic, "queueId", "0",
 		"commitOffset", strconv.FormatInt(offset, 10))
 }
 
@@ -103,11 +104,11 @@ func (committer) Opened(*remoting.Conn)        {}
 func (committer) Drained(*remoting.Conn)       {}
 func (committer) Closed(*remoting.Conn, error) {}
 
-func (committer) Serve(c *remoting.Conn, req *protocol.Command) {
-	if req.Code != int32(protocol.RequestCheckTransactionState) {
+func (committer) Serve(c *remoting.Conn, req *codec.Command) {
+	if req.Code != int32(codec.RequestCheckTransactionState) {
 		return
 	}
-	end := virtual.Request(protocol.RequestEndTransaction, "producerGroup", "PG", "fromTransactionCheck", "true",
+	end := virtual.Request(codec.RequestEndTransaction, "producerGroup", "PG", "fromTransactionCheck", "true",
 		"commitOrRollback", strconv.Itoa(int(message.FlagCommit)))
 	for _, field := range []string{"tranStateTableOffset", "commitLogOffset", "msgId"} {
 		end.Add(field, req.GetString(field))
@@ -127,8 +128,8 @@ func (w *world) topics() (all []string) {
 
 // poll is one round of the clients: a heartbeat of the producer, and the consumer group on each topic.
 func (w *world) poll() error {
-	beat := protocol.NewRequest(protocol.RequestHeartBeat)
-	beat.Body = protocol.EncodeBody(protocol.HeartbeatData{ClientID: "client", ProducerDataSet: []protocol.ProducerData{{GroupName: "PG"}}})
+	beat := codec.NewRequest(codec.RequestHeartBeat)
+	beat.Body = codec.EncodeBody(codec.HeartbeatData{ClientID: "client", ProducerDataSet: []codec.ProducerData{{GroupName: "PG"}}})
 	_, err := w.call(beat)
 	if err != nil {
 		return err
@@ -145,10 +146,10 @@ func (w *world) poll() error {
 
 // pullAndCommit resumes at the stored offset of the group. Without one it begins at the end, as Java's consumers do.
 func (w *world) pullAndCommit(topic string) error {
-	resp, err := w.call(virtual.Request(protocol.RequestQueryConsumerOffset, "consumerGroup", group, "topic", topic, "queueId", "0"))
+	resp, err := w.call(virtual.Request(codec.RequestQueryConsumerOffset, "consumerGroup", group, "topic", topic, "queueId", "0"))
 	if resp != nil && resp.Code == int32(protocol.ResponseQueryNotFound) {
 		w.note("the group has no offset in %s", topic)
-		resp, err = w.call(virtual.Request(protocol.RequestGetMaxOffset, "topic", topic, "queueId", "0"))
+		resp, err = w.call(virtual.Request(codec.RequestGetMaxOffset, "topic", topic, "queueId", "0"))
 	}
 	if err != nil {
 		return err
@@ -188,8 +189,8 @@ func receive(topic string, records []message.Record, got map[sent]bool) {
 	}
 }
 
-func popRequest(count int, invisible time.Duration) *protocol.Command {
-	return virtual.Request(protocol.RequestPopMessage, "consumerGroup", group, "topic", popTopic, "queueId", "-1",
+func popRequest(count int, invisible time.Duration) *codec.Command {
+	return virtual.Request(codec.RequestPopMessage, "consumerGroup", group, "topic", popTopic, "queueId", "-1",
 		"maxMsgNums", strconv.Itoa(count), "invisibleTime", strconv.FormatInt(invisible.Milliseconds(), 10), "pollTime", "0",
 		"bornTime", strconv.FormatInt(time.Now().UnixMilli(), 10), "initMode", "1")
 }
@@ -202,14 +203,14 @@ func (w *world) popAndAck() error {
 	if err != nil {
 		return err
 	}
-	var h protocol.PopMessageResponse
-	must(protocol.DecodeExt(resp, &h))
+	var h codec.PopMessageResponse
+	must(codec.DecodeExt(resp, &h))
 	records, err := virtual.Records(resp.Body)
 	must(err)
 	receive(popTopic, records, w.got)
 	for _, r := range records {
 		receipt := fmt.Sprintf("%d %d %d %d 0 a 0 %[1]d", r.QueueOffset, h.PopTime, h.InvisibleTime, h.ReviveQid)
-		_, ackErr := w.call(virtual.Request(protocol.RequestAckMessage, "consumerGroup", group, "topic", popTopic, "queueId", "0",
+		_, ackErr := w.call(virtual.Request(codec.RequestAckMessage, "consumerGroup", group, "topic", popTopic, "queueId", "0",
 			"offset", strconv.FormatInt(r.QueueOffset, 10), "extraInfo", receipt))
 		err = errors.Join(err, ackErr)
 	}

@@ -17,7 +17,7 @@ import (
 	"rmq/internal/base/vfs"
 	"rmq/internal/broker"
 	"rmq/internal/lab/virtual"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // backlog fills four segments, and stops the brokers once they have replicated and uploaded them.
@@ -98,7 +98,7 @@ func deletedTopic(w *world) {
 }
 
 func (w *world) deleteTopic(topic string) {
-	w.insist(virtual.Request(protocol.RequestDeleteTopicInBroker, "topic", topic))
+	w.insist(virtual.Request(codec.RequestDeleteTopicInBroker, "topic", topic))
 }
 
 // waiting leaves timed, delayed, half and popped messages that are due soon after the next start. then runs while they wait.
@@ -148,7 +148,7 @@ func idle(d time.Duration) func(w *world) {
 // offerLead asks a raft group to have a member lead, which may decline.
 func (w *world) offerLead(member string) {
 	must(retry(50*time.Millisecond, w.led))
-	_, err := w.call(virtual.Request(protocol.RequestTransferLeader, "peer", member))
+	_, err := w.call(virtual.Request(codec.RequestTransferLeader, "peer", member))
 	w.note("transfer to %s: %v", member, err)
 }
 

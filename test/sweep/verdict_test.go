@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"rmq/internal/lab/virtual"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // judge lets the fault pass, and fails unless every acknowledged message is delivered: to the consumer group that ran during
@@ -30,7 +30,7 @@ func (w *world) judge() {
 	must(retry(100*time.Millisecond, w.serving))
 	if w.readAll() != nil {
 		// A scrub may bring filled records back.
-		w.insist(virtual.Request(protocol.RequestScrub))
+		w.insist(virtual.Request(codec.RequestScrub))
 		if err := retry(5*time.Second, w.readAll); err != nil {
 			failf("lost: %w", err)
 		}

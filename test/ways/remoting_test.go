@@ -13,6 +13,7 @@ import (
 
 	"rmq/client"
 	"rmq/internal/base/run"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -21,9 +22,9 @@ import (
 const shortWait = 30 * time.Millisecond
 
 // invoke sends a request as the application, and returns the response if its code is success or one of also.
-func (c *cell) invoke(addr string, code protocol.RequestCode, header any, body []byte, also ...protocol.ResponseCode) *protocol.Command {
+func (c *cell) invoke(addr string, code codec.RequestCode, header any, body []byte, also ...protocol.ResponseCode) *codec.Command {
 	c.t.Helper()
-	resp, err := c.app.Admin().Invoke(c.ctx, addr, code, header, body)
+	resp, err := codec.Invoke(c.ctx, c.app.Admin(), addr, code, header, body)
 	if got, _ := client.CodeOf(err); err != nil && slices.Contains(also, got) {
 		return nil
 	}
@@ -76,7 +77,7 @@ func (p remotingProducer) to() *named { return p.holders[0] }
 
 func (p remotingProducer) send(batch ...note) {
 	if len(batch) == 1 {
-		p.invoke(p.to().entry, protocol.RequestSendMessageV2, p.header(propertiesOf(batch[0])), []byte(batch[0].body))
+		p.invoke(p.to().entry, codec.RequestSendMessageV2, p.header(propertiesOf(batch[0])), []byte(batch[0].body))
 		return
 	}
 
@@ -94,15 +95,15 @@ func (p remotingProducer) send(batch ...note) {
 	}
 	h := p.header(propertiesOf(all))
 	h.Batch = true
-	p.invoke(p.to().entry, protocol.RequestSendBatchMessage, h, body)
+	p.invoke(p.to().entry, codec.RequestSendBatchMessage, h, body)
 }
 
 func (p remotingProducer) begin(n note) func(commit bool) {
 	props := message.AppendProperty(message.AppendProperty(propertiesOf(n), "TRAN_MSG", "true"), "PGROUP", p.stored("p"))
 	h := p.header(props)
 	h.SysFlag = int32(message.FlagPrepared)
-	var sent protocol.SendResponse
-	require.NoError(p.t, protocol.ParseSendResponse(p.invoke(p.to().entry, protocol.RequestSendMessageV2, h, []byte(n.body)), &sent))
+	var sent codec.SendResponse
+	require.NoError(p.t, codec.ParseSendResponse(p.invoke(p.to().entry, codec.RequestSendMessageV2, h, []byte(n.body)), &sent))
 	id, err := message.ParseID(string(sent.MsgID))
 	require.NoError(p.t, err)
 
@@ -111,7 +112,7 @@ func (p remotingProducer) begin(n note) func(commit bool) {
 		if commit {
 			outcome = message.FlagCommit
 		}
-		p.invoke(p.to().entry, protocol.RequestEndTransaction, &protocol.EndTransactionHeader{
+		p.invoke(p.to().entry, codec.RequestEndTransaction, &codec.EndTransactionHeader{
 			Topic: h.Topic, ProducerGroup: h.Group, TranStateTableOffset: sent.QueueOffset, CommitLogOffset: id.Pos,
 			CommitOrRollback: int32(outcome), MsgID: "id-" + n.body, TransactionID: "id-" + n.body,
 		}, nil)
@@ -201,12 +202,12 @@ func (c *cell) pullQueue(w wish, b *named, at offsetHeader, n int32) (all []deli
 	h := &pullHeader{Group: at.Group, Topic: at.Topic, Queue: at.Queue, Most: n, SysFlag: withSubscription}
 	h.Kind, h.Expression = w.expression()
 	// A new group begins at the last message, unless the broker has an offset for it.
-	resp := c.invoke(b.leader, protocol.RequestQueryConsumerOffset, &at, nil, protocol.ResponseQueryNotFound, protocol.ResponseTopicNotExist)
+	resp := c.invoke(b.leader, codec.RequestQueryConsumerOffset, &at, nil, protocol.ResponseQueryNotFound, protocol.ResponseTopicNotExist)
 	if resp == nil {
 		return nil
 	}
 	h.Offset, _ = strconv.ParseInt(resp.GetString("offset"), 10, 64)
-	resp = c.invoke(b.leader, protocol.RequestPullMessage, h, nil, protocol.ResponsePullNotFound, protocol.ResponsePullRetryImmediately)
+	resp = c.invoke(b.leader, codec.RequestPullMessage, h, nil, protocol.ResponsePullNotFound, protocol.ResponsePullRetryImmediately)
 	if resp == nil {
 		return nil
 	}
@@ -217,10 +218,10 @@ func (c *cell) pullQueue(w wish, b *named, at offsetHeader, n int32) (all []deli
 		d := c.deliveryOf(m, b.name)
 		d.ack = func() {
 			at.Commit = m.QueueOffset + 1
-			c.invoke(b.leader, protocol.RequestUpdateConsumerOffset, &at, nil)
+			c.invoke(b.leader, codec.RequestUpdateConsumerOffset, &at, nil)
 		}
 		d.fail = func() {
-			c.invoke(b.entry, protocol.RequestConsumerSendMsgBack, &sendBackHeader{Pos: m.CommitLogOffset, Group: at.Group, Level: 1}, nil)
+			c.invoke(b.entry, codec.RequestConsumerSendMsgBack, &sendBackHeader{Pos: m.CommitLogOffset, Group: at.Group, Level: 1}, nil)
 			d.ack()
 		}
 		all = append(all, d)
@@ -231,12 +232,12 @@ func (c *cell) pullQueue(w wish, b *named, at offsetHeader, n int32) (all []deli
 // popping returns a consumer that pops at one broker after the other.
 func popping(c *cell, w wish) consumer {
 	if w.lite != "" {
-		subscription := protocol.LiteSubscription{
-			Action: protocol.LitePartialAdd, ClientID: "c1", Group: c.stored(w.group), Topic: c.stored(w.topic), LiteTopicSet: []string{w.lite},
+		subscription := codec.LiteSubscription{
+			Action: codec.LitePartialAdd, ClientID: "c1", Group: c.stored(w.group), Topic: c.stored(w.topic), LiteTopicSet: []string{w.lite},
 		}
-		body := protocol.EncodeBody(protocol.LiteSubscriptionBody{SubscriptionSet: []protocol.LiteSubscription{subscription}})
+		body := codec.EncodeBody(codec.LiteSubscriptionBody{SubscriptionSet: []codec.LiteSubscription{subscription}})
 		for _, b := range c.holders {
-			c.invoke(b.leader, protocol.RequestLiteSubscriptionCtl, nil, body)
+			c.invoke(b.leader, codec.RequestLiteSubscriptionCtl, nil, body)
 		}
 	}
 	return func(n int32) []delivery {
@@ -250,16 +251,16 @@ func popping(c *cell, w wish) consumer {
 }
 
 func (c *cell) popAt(w wish, b *named, n int32) (all []delivery) {
-	h := &protocol.PopMessageHeader{
+	h := &codec.PopMessageHeader{
 		ConsumerGroup: c.stored(w.group), Topic: c.stored(w.topic), QueueID: -1, MaxMsgNums: n,
 		InvisibleTime: time.Hour.Milliseconds(), PollTime: shortWait.Milliseconds(), InitMode: 1, Order: w.ordered,
 	}
 	h.ExpressionType, h.Expression = w.expression()
 	var header any = h
-	code := protocol.RequestPopMessage
+	code := codec.RequestPopMessage
 	if w.lite != "" {
-		code = protocol.RequestPopLiteMessage
-		header = &protocol.PopLiteHeader{
+		code = codec.RequestPopLiteMessage
+		header = &codec.PopLiteHeader{
 			ClientID: "c1", ConsumerGroup: h.ConsumerGroup, Topic: h.Topic, MaxMsgNum: n, InvisibleTime: h.InvisibleTime, PollTime: h.PollTime,
 		}
 	}
@@ -271,7 +272,7 @@ func (c *cell) popAt(w wish, b *named, n int32) (all []delivery) {
 	messages, err := client.DecodeMessages(resp.Body, b.name)
 	require.NoError(c.t, err)
 	for _, m := range messages {
-		ack := protocol.AckMessageHeader{
+		ack := codec.AckMessageHeader{
 			ConsumerGroup: h.ConsumerGroup, Topic: h.Topic, QueueID: m.Queue.QueueID, Offset: m.QueueOffset, LiteTopic: w.lite,
 			ExtraInfo: fmt.Sprintf("0 %s %d 0 0 %s %d %d", resp.GetString("popTime"), h.InvisibleTime, b.name, m.Queue.QueueID, m.QueueOffset),
 		}
@@ -279,9 +280,9 @@ func (c *cell) popAt(w wish, b *named, n int32) (all []delivery) {
 			ack.Offset, _ = strconv.ParseInt(m.Property(message.PropLiteOffset), 10, 64)
 		}
 		d := c.deliveryOf(m, b.name)
-		d.ack = func() { c.invoke(b.leader, protocol.RequestAckMessage, &ack, nil) }
+		d.ack = func() { c.invoke(b.leader, codec.RequestAckMessage, &ack, nil) }
 		d.fail = func() {
-			c.invoke(b.leader, protocol.RequestChangeMessageInvisibleTime, &protocol.ChangeInvisibleTimeHeader{
+			c.invoke(b.leader, codec.RequestChangeMessageInvisibleTime, &codec.ChangeInvisibleTimeHeader{
 				ConsumerGroup: ack.ConsumerGroup, Topic: ack.Topic, QueueID: ack.QueueID, Offset: ack.Offset, ExtraInfo: ack.ExtraInfo,
 			}, nil)
 		}

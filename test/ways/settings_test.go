@@ -24,8 +24,8 @@ import (
 	"rmq/internal/lab/sim"
 	"rmq/internal/server/certs/certtest"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/message"
-	"rmq/remoting/protocol"
 	"rmq/replication/modes"
 )
 
@@ -191,19 +191,19 @@ func (s setting) startBroker(t *testing.T, spec sim.Spec) *named {
 
 // addUser lets the application send and consume, and waits until the node that it calls has the user.
 func addUser(t *testing.T, leader, entry *broker.Broker) {
-	policy := protocol.PolicyInfo{}
+	policy := codec.PolicyInfo{}
 	for _, resource := range []string{"Topic:*", "Group:*"} {
-		policy.Entries = append(policy.Entries, protocol.PolicyEntryInfo{Resource: resource, Actions: []string{"Pub", "Sub"}, Decision: "Allow"})
+		policy.Entries = append(policy.Entries, codec.PolicyEntryInfo{Resource: resource, Actions: []string{"Pub", "Sub"}, Decision: "Allow"})
 	}
 	add := func(table *acl.Table) (*acl.Table, error) {
 		if _, ok := table.User(app.AccessKey); ok {
 			return table, nil
 		}
-		table, err := table.CreateUser(protocol.UserInfo{Username: app.AccessKey, Password: app.SecretKey})
+		table, err := table.CreateUser(codec.UserInfo{Username: app.AccessKey, Password: app.SecretKey})
 		if err != nil {
 			return nil, err
 		}
-		return table.PutACL(protocol.ACLInfo{Subject: "User:" + app.AccessKey, Policies: []protocol.PolicyInfo{policy}})
+		return table.PutACL(codec.ACLInfo{Subject: "User:" + app.AccessKey, Policies: []codec.PolicyInfo{policy}})
 	}
 	labtest.Eventually(t, patience, "the user is there", func() bool {
 		err := leader.Users.Change(add)

@@ -14,6 +14,7 @@ import (
 	"rmq/internal/base/run"
 	"rmq/internal/bench/driver/wire"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -178,7 +179,7 @@ func (r *redirect) finish(m *sent, c *remoting.Call) bool {
 
 // build appends the send request of m to dst.
 func (m *sent) build(dst []byte, opaque int32) []byte {
-	head := protocol.SendHeader{
+	head := codec.SendHeader{
 		ProducerGroup:         []byte("rmqbench-failover"),
 		Topic:                 []byte(m.topic),
 		DefaultTopic:          []byte("TBW102"),
@@ -187,7 +188,7 @@ func (m *sent) build(dst []byte, opaque int32) []byte {
 		BornMillis:            m.at.UnixMilli(),
 		Properties:            []byte("WAIT\x01true\x02"),
 	}
-	dst = protocol.AppendSendRequest(dst, protocol.RequestSendMessageV2, opaque, 0, protocol.JSON, &head, len(m.body))
+	dst = codec.AppendSendRequest(dst, codec.RequestSendMessageV2, opaque, 0, protocol.JSON, &head, len(m.body))
 	return append(dst, m.body...)
 }
 
@@ -350,7 +351,7 @@ func byRoute(net *remoting.Client, nameServer, topic string) func(ctx context.Co
 		defer cancel()
 
 		var route protocol.TopicRouteData
-		req := cluster.Request(protocol.RequestGetRouteInfoByTopic, protocol.TopicHeader{Topic: topic})
+		req := cluster.Request(codec.RequestGetRouteInfoByTopic, codec.TopicHeader{Topic: topic})
 		if cluster.Ask(ctx, net, nameServer, req, &route) != nil {
 			return nil
 		}

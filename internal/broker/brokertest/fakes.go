@@ -15,6 +15,7 @@ import (
 
 	"rmq/internal/base/run"
 	"rmq/internal/broker/core/conf"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -50,10 +51,10 @@ func Settings(t testing.TB, cfg string) *atomic.Pointer[conf.Settings] {
 // Conn is a client connection that remembers what it was sent and answers what it was told to.
 type Conn struct {
 	Addr   netip.AddrPort
-	Answer func(ctx context.Context, req *protocol.Command) (*protocol.Command, error)
+	Answer func(ctx context.Context, req *codec.Command) (*codec.Command, error)
 
 	mu     sync.Mutex
-	sent   []*protocol.Command
+	sent   []*codec.Command
 	once   sync.Once
 	closed chan struct{}
 }
@@ -67,7 +68,7 @@ func NewConn(port uint16) *Conn {
 func (c *Conn) RemoteAddr() netip.AddrPort { return c.Addr }
 
 // Oneway records a request.
-func (c *Conn) Oneway(req *protocol.Command) error {
+func (c *Conn) Oneway(req *codec.Command) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.sent = append(c.sent, req.Clone())
@@ -75,7 +76,7 @@ func (c *Conn) Oneway(req *protocol.Command) error {
 }
 
 // Call returns the result of Answer.
-func (c *Conn) Call(ctx context.Context, req *protocol.Command) (*protocol.Command, error) {
+func (c *Conn) Call(ctx context.Context, req *codec.Command) (*codec.Command, error) {
 	if c.Answer == nil {
 		return nil, errors.New("no answer")
 	}
@@ -89,7 +90,7 @@ func (c *Conn) Close() error { c.once.Do(func() { close(c.closed) }); return nil
 func (c *Conn) Done() <-chan struct{} { return c.closed }
 
 // TakeSent returns and forgets what was sent.
-func (c *Conn) TakeSent() []*protocol.Command {
+func (c *Conn) TakeSent() []*codec.Command {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	out := c.sent

@@ -18,8 +18,8 @@ import (
 	"rmq/internal/server/certs"
 	"rmq/internal/server/daemon"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
-	"rmq/remoting/protocol"
 )
 
 // login is the identity of a visitor. The zero value is a browser of this host, where no login is required.
@@ -151,12 +151,12 @@ func (a *access) DialContext(ctx context.Context, network, addr string) (net.Con
 
 // forwardFor sends FORWARD_FOR on a new connection, and reads the response.
 func (a *access) forwardFor(conn net.Conn) error {
-	req := protocol.NewRequest(protocol.RequestForwardFor)
-	req.Add(protocol.ExtForwardedFor, a.from.String())
+	req := codec.NewRequest(codec.RequestForwardFor)
+	req.Add(codec.ExtForwardedFor, a.from.String())
 	if a.hasSecret() {
 		acl.NewSigner(a.o.Credentials).Sign(req)
 	}
-	if _, err := conn.Write(protocol.AppendCommand(nil, req)); err != nil {
+	if _, err := conn.Write(codec.AppendCommand(nil, req)); err != nil {
 		return err
 	}
 
@@ -164,7 +164,7 @@ func (a *access) forwardFor(conn net.Conn) error {
 	if _, err := io.ReadFull(conn, word[:]); err != nil {
 		return err
 	}
-	n, err := protocol.FrameBytes(word[:])
+	n, err := codec.FrameBytes(word[:])
 	if err != nil {
 		return err
 	}
@@ -172,8 +172,8 @@ func (a *access) forwardFor(conn net.Conn) error {
 	if _, err := io.ReadFull(conn, frame); err != nil {
 		return err
 	}
-	var resp protocol.Command
-	if err := protocol.ParseCommand(frame, &resp); err != nil {
+	var resp codec.Command
+	if err := codec.ParseCommand(frame, &resp); err != nil {
 		return err
 	}
 	return resp.Err()

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"rmq/internal/front/overview"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/holdup"
-	"rmq/remoting/protocol"
 )
 
 // lagCauses returns the reasons why a group lags: those for which a broker holds it back, or else what its figures show.
@@ -17,7 +17,7 @@ func lagCauses(ctx context.Context, v *visit, nodes []overview.Node, group strin
 	defer cancel()
 	found := make([][]holdup.Cause, len(nodes))
 	unknown := overview.Each(ctx, len(nodes), func(ctx context.Context, i int) error {
-		return overview.Ask(ctx, v.Admin, nodes[i].Addr, protocol.RequestGetLagCauses, &protocol.GroupHeader{Group: group}, nil, &found[i])
+		return overview.Ask(ctx, v.Admin, nodes[i].Addr, codec.RequestGetLagCauses, &codec.GroupHeader{Group: group}, nil, &found[i])
 	})
 	var all []error
 	for i, causes := range found {

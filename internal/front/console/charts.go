@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"rmq/internal/front/overview"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -42,7 +43,7 @@ type lines struct {
 
 // askHistory sums the history of a topic or a group over all leaders. If about names neither, it sums their totals.
 // A broker that has just started, or one of Apache's, has no history.
-func askHistory(ctx context.Context, v *visit, about *protocol.HistoryHeader) lines {
+func askHistory(ctx context.Context, v *visit, about *codec.HistoryHeader) lines {
 	short, cancel := context.WithTimeout(ctx, partTime)
 	defer cancel()
 	nodes, err := overview.Nodes(short, v.Admin, "")
@@ -55,15 +56,15 @@ func askHistory(ctx context.Context, v *visit, about *protocol.HistoryHeader) li
 
 	// Ignore errors: charts are an extra, and the rest of the page reports brokers that fail.
 	var mu sync.Mutex
-	var all []protocol.History
+	var all []codec.History
 	_ = overview.Each(short, len(nodes), func(ctx context.Context, i int) error {
-		resp, err := v.Invoke(ctx, nodes[i].Addr, protocol.RequestGetHistory, about, nil)
+		resp, err := codec.Invoke(ctx, v, nodes[i].Addr, codec.RequestGetHistory, about, nil)
 		if err == nil {
 			err = resp.Err()
 		}
-		var h protocol.History
+		var h codec.History
 		if err == nil {
-			err = protocol.DecodeBody(resp.Body, &h)
+			err = codec.DecodeBody(resp.Body, &h)
 		}
 		usable := h.StepMillis == time.Minute.Milliseconds() && h.At > 0
 		if err == nil && usable {
@@ -77,20 +78,20 @@ func askHistory(ctx context.Context, v *visit, about *protocol.HistoryHeader) li
 }
 
 // sum adds up the histories of brokers, aligned by minute.
-func sum(all []protocol.History) (s lines) {
+func sum(all []codec.History) (s lines) {
 	if len(all) == 0 {
 		return s
 	}
-	minute := func(h protocol.History) int {
+	minute := func(h codec.History) int {
 		return int(h.At / h.StepMillis)
 	}
-	length := func(h protocol.History) int {
+	length := func(h codec.History) int {
 		return max(len(h.In), len(h.Out), len(h.Lag))
 	}
 
 	// Brokers take their values at different seconds of a minute. Leave the newest minute out while a broker still
 	// lacks it, or the sum would end with a dip.
-	latest := slices.MaxFunc(all, func(a, b protocol.History) int {
+	latest := slices.MaxFunc(all, func(a, b codec.History) int {
 		return minute(a) - minute(b)
 	})
 	newest := minute(latest)
@@ -102,7 +103,7 @@ func sum(all []protocol.History) (s lines) {
 		first = min(first, minute(h)-length(h)+1)
 	}
 
-	add := func(to *[]float64, h protocol.History, values []float64) {
+	add := func(to *[]float64, h codec.History, values []float64) {
 		if len(values) == 0 {
 			return
 		}

@@ -6,14 +6,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Proves that the values of brokers are added up by the minute: of one that started later, one that has not had its newest minute yet, and
 // one that stopped answering long ago.
 func TestHistoriesAreAddedUp(t *testing.T) {
 	at := func(minute, second int64) int64 { return (minute*60 + second) * 1000 }
-	s := sum([]protocol.History{
+	s := sum([]codec.History{
 		{At: at(100, 5), StepMillis: 60_000, In: []float64{1, 2, 3, 4}},
 		{At: at(99, 50), StepMillis: 60_000, In: []float64{10, 20}},
 		{At: at(98, 0), StepMillis: 60_000, In: []float64{100, 100}},

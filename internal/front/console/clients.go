@@ -11,8 +11,10 @@ import (
 	"sync"
 
 	"rmq/client"
+	"rmq/internal/front/diagnose"
 	"rmq/internal/front/overview"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -47,12 +49,12 @@ type clientRow struct {
 	Addrs    []string
 	Language string
 	Version  string
-	Protocol string // see [protocol.ExtProtocol]
+	Protocol string // see [codec.ExtProtocol]
 }
 
 // IsTopic reports whether Group names a topic. A producer of the gRPC port has no group, and is listed by its topics.
 func (r clientRow) IsTopic() bool {
-	return r.Producer && r.Protocol == protocol.ClientGRPC
+	return r.Producer && r.Protocol == codec.ClientGRPC
 }
 
 func viewClients(ctx context.Context, v *visit) (any, error) {
@@ -111,7 +113,7 @@ func (c *connections) add(producer bool, group string, conn protocol.Connection)
 			Group:    group,
 			ID:       conn.ClientID,
 			Language: conn.Language.String(),
-			Version:  protocol.VersionName(conn.Version),
+			Version:  codec.VersionName(conn.Version),
 			Protocol: conn.Protocol,
 		}
 		c.rows[key] = r
@@ -130,7 +132,7 @@ func (c *connections) producers(ctx context.Context, v *visit) error {
 	short, cancel := context.WithTimeout(ctx, partTime)
 	defer cancel()
 	return overview.Each(short, len(nodes), func(ctx context.Context, i int) error {
-		online, err := v.Producers(ctx, nodes[i].Addr)
+		online, err := diagnose.Producers(ctx, v.Admin, nodes[i].Addr)
 		if err != nil {
 			return say("broker %s: %s", nodes[i].Addr, err)
 		}
@@ -195,12 +197,12 @@ type clientView struct {
 // clientQueue is a queue that is assigned to the client.
 type clientQueue struct {
 	client.MessageQueue
-	protocol.ProcessQueueInfo
+	codec.ProcessQueueInfo
 }
 
 type clientRate struct {
 	Topic string
-	protocol.ConsumeStatus
+	codec.ConsumeStatus
 }
 
 func viewClient(ctx context.Context, v *visit) (any, error) {
@@ -218,16 +220,16 @@ func viewClient(ctx context.Context, v *visit) (any, error) {
 			d.Member = m
 		}
 	}
-	d.Pops = d.Member.Protocol == protocol.ClientGRPC
+	d.Pops = d.Member.Protocol == codec.ClientGRPC
 
 	var liteErr error
-	if cc.MessageModel == protocol.LiteSelective {
+	if cc.MessageModel == codec.LiteSelective {
 		for topic := range cc.SubscriptionTable { // it has one
 			d.Lite, liteErr = liteTopicsOf(ctx, v, d.Group, d.ID, topic)
 		}
 	}
 
-	info, err := v.RunningInfo(ctx, d.Group, d.ID, d.WithStacks)
+	info, err := diagnose.RunningInfo(ctx, v.Admin, d.Group, d.ID, d.WithStacks)
 	switch {
 	case err == nil:
 		d.fill(info)
@@ -241,7 +243,7 @@ func viewClient(ctx context.Context, v *visit) (any, error) {
 }
 
 // fill copies the state that the client has reported.
-func (d *clientView) fill(info *protocol.ConsumerRunningInfo) {
+func (d *clientView) fill(info *codec.ConsumerRunningInfo) {
 	d.Subscriptions = info.SubscriptionSet
 	d.Stacks = info.Jstack
 	slices.SortFunc(d.Subscriptions, func(a, b protocol.SubscriptionData) int {

@@ -11,7 +11,7 @@ import (
 	"rmq/internal/front/overview"
 	"rmq/internal/server/health"
 	"rmq/internal/wire/acl"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 	"rmq/replication"
 )
 
@@ -114,7 +114,7 @@ func (d *clusterView) askLoads(ctx context.Context, v *visit) error {
 	}
 	d.Quotas = limitingAt(ctx, v, responding)
 
-	h := askHistory(ctx, v, &protocol.HistoryHeader{})
+	h := askHistory(ctx, v, &codec.HistoryHeader{})
 	in := v.draw("In/s", h.in, h.end)
 	out := v.draw("Out/s", h.out, h.end)
 	d.Charts = append(in, out...)

@@ -9,7 +9,7 @@ import (
 
 	"rmq/internal/base/config"
 	"rmq/internal/front/overview"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 var configPage = &page{
@@ -47,17 +47,17 @@ func viewConfig(ctx context.Context, v *visit) (any, error) {
 		}
 	}
 
-	code := protocol.RequestGetBrokerConfig
+	code := codec.RequestGetBrokerConfig
 	switch {
 	case slices.Contains(d.Servers, d.Node):
-		code = protocol.RequestGetNameServerConfig
+		code = codec.RequestGetNameServerConfig
 	case !d.has(d.Node):
 		// The address comes from the browser. The console must not connect to anything outside the cluster.
 		return d, say("%s is neither a broker nor a name server of this cluster", d.Node)
 	}
 
-	header := &protocol.ConfigHeader{Origins: true}
-	resp, err := v.Invoke(ctx, d.Node, code, header, nil)
+	header := &codec.ConfigHeader{Origins: true}
+	resp, err := codec.Invoke(ctx, v, d.Node, code, header, nil)
 	if err == nil {
 		err = resp.Err()
 	}

@@ -11,6 +11,7 @@ import (
 
 	"rmq/client"
 	"rmq/internal/front/overview"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -134,7 +135,7 @@ type groupView struct {
 	TPS           float64
 	Lag           overview.Lag
 	Parent        string // the topic whose lite topics it consumes, if it does
-	LiteLags      []protocol.LiteLag
+	LiteLags      []codec.LiteLag
 	Topics        []string // that can be reset
 	Dead          bool     // it has dead letters
 	Quotas        []quotaRow
@@ -177,7 +178,7 @@ func viewGroup(ctx context.Context, v *visit) (any, error) {
 
 	_, err = v.Route(ctx, message.DLQPrefix+d.Name)
 	d.Dead = err == nil
-	h := askHistory(ctx, v, &protocol.HistoryHeader{Group: d.Name})
+	h := askHistory(ctx, v, &codec.HistoryHeader{Group: d.Name})
 	lag := v.draw("Lag", h.lag, h.end)
 	out := v.draw("Out/s", h.out, h.end)
 	d.Charts = withoutLast(append(lag, out...))
@@ -195,7 +196,7 @@ func viewGroup(ctx context.Context, v *visit) (any, error) {
 		row.Lag.Add(row.OffsetWrapper)
 		d.Lag.Add(row.OffsetWrapper)
 		d.Queues = append(d.Queues, row)
-		if row.Mode == protocol.ProgressLite {
+		if row.Mode == codec.ProgressLite {
 			d.Parent = at.Topic
 		}
 

@@ -12,6 +12,7 @@ import (
 	"rmq/client"
 	"rmq/internal/front/overview"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -35,7 +36,7 @@ func askMasters[T any](
 	ctx context.Context,
 	v *visit,
 	topic string,
-	code protocol.RequestCode,
+	code codec.RequestCode,
 	header any,
 ) (map[string]*T, error) {
 	route, err := v.Route(ctx, topic)
@@ -74,19 +75,19 @@ type parentView struct {
 	Count      int64
 	Expiration time.Duration // 0: none
 	Find       string
-	Listed     []protocol.ListedLiteTopic
+	Listed     []codec.ListedLiteTopic
 	More       bool // older ones are left out
 }
 
 // askParent counts and searches the lite topics of a topic.
 func askParent(ctx context.Context, v *visit, topic string) (*parentView, error) {
 	d := &parentView{Find: strings.TrimSpace(v.form.Get("find"))}
-	h := &protocol.ParentTopicHeader{
+	h := &codec.ParentTopicHeader{
 		Topic: topic,
 		List:  liteRows,
 		Find:  d.Find,
 	}
-	all, err := askMasters[protocol.ParentTopicInfo](ctx, v, topic, protocol.RequestGetParentTopicInfo, h)
+	all, err := askMasters[codec.ParentTopicInfo](ctx, v, topic, codec.RequestGetParentTopicInfo, h)
 	for _, info := range all {
 		d.Count += info.LiteTopicCount
 		d.Expiration = max(d.Expiration, time.Duration(info.TTL)*time.Minute)
@@ -94,7 +95,7 @@ func askParent(ctx context.Context, v *visit, topic string) (*parentView, error)
 		d.More = d.More || info.MoreLiteTopics
 	}
 
-	slices.SortFunc(d.Listed, func(a, b protocol.ListedLiteTopic) int {
+	slices.SortFunc(d.Listed, func(a, b codec.ListedLiteTopic) int {
 		return cmp.Or(
 			trueFirst(a.Name == d.Find, b.Name == d.Find),
 			cmp.Compare(b.LastTimestamp, a.LastTimestamp),
@@ -107,13 +108,13 @@ func askParent(ctx context.Context, v *visit, topic string) (*parentView, error)
 }
 
 // largestLags returns the lite topics in which a group has the largest lag.
-func largestLags(ctx context.Context, v *visit, group, topic string) (lags []protocol.LiteLag, err error) {
-	h := &protocol.LiteGroupHeader{Group: group, TopK: liteRows}
-	all, err := askMasters[protocol.LiteGroupInfo](ctx, v, topic, protocol.RequestGetLiteGroupInfo, h)
+func largestLags(ctx context.Context, v *visit, group, topic string) (lags []codec.LiteLag, err error) {
+	h := &codec.LiteGroupHeader{Group: group, TopK: liteRows}
+	all, err := askMasters[codec.LiteGroupInfo](ctx, v, topic, codec.RequestGetLiteGroupInfo, h)
 	for _, info := range all {
 		lags = append(lags, info.LagCountTopK...)
 	}
-	slices.SortFunc(lags, func(a, b protocol.LiteLag) int {
+	slices.SortFunc(lags, func(a, b codec.LiteLag) int {
 		return cmp.Or(
 			cmp.Compare(b.LagCount, a.LagCount),
 			cmp.Compare(a.LiteTopic, b.LiteTopic),
@@ -131,13 +132,13 @@ type subscribedLite struct {
 
 // liteTopicsOf returns the lite topics that a member of a group subscribes to.
 func liteTopicsOf(ctx context.Context, v *visit, group, id, topic string) (*subscribedLite, error) {
-	h := &protocol.LiteClientHeader{
+	h := &codec.LiteClientHeader{
 		ParentTopic: topic,
 		Group:       group,
 		ClientID:    id,
 		MaxCount:    maxRows,
 	}
-	all, err := askMasters[protocol.LiteClientInfo](ctx, v, topic, protocol.RequestGetLiteClientInfo, h)
+	all, err := askMasters[codec.LiteClientInfo](ctx, v, topic, codec.RequestGetLiteClientInfo, h)
 	// A client sends its subscriptions to every broker.
 	d := &subscribedLite{Topic: topic}
 	for _, info := range all {
@@ -169,12 +170,12 @@ type liteGroupRow struct {
 
 func viewLite(ctx context.Context, v *visit) (any, error) {
 	d := &liteView{Topic: v.form.Get("topic"), Name: v.form.Get("name")}
-	h := &protocol.LiteTopicHeader{
+	h := &codec.LiteTopicHeader{
 		ParentTopic: d.Topic,
 		LiteTopic:   d.Name,
 		Newest:      maxRows,
 	}
-	all, err := askMasters[protocol.LiteTopicInfo](ctx, v, d.Topic, protocol.RequestGetLiteTopicInfo, h)
+	all, err := askMasters[codec.LiteTopicInfo](ctx, v, d.Topic, codec.RequestGetLiteTopicInfo, h)
 	if len(all) == 0 {
 		return nil, err
 	}
@@ -232,8 +233,8 @@ func rowsAt(ctx context.Context, v *visit, q client.MessageQueue, offsets []int6
 
 // askLiteGroup returns the lag of a group in the lite topic of d.
 func askLiteGroup(ctx context.Context, v *visit, d *liteView, group string) (liteGroupRow, error) {
-	h := &protocol.LiteGroupHeader{Group: group, LiteTopic: d.Name}
-	all, err := askMasters[protocol.LiteGroupInfo](ctx, v, d.Topic, protocol.RequestGetLiteGroupInfo, h)
+	h := &codec.LiteGroupHeader{Group: group, LiteTopic: d.Name}
+	all, err := askMasters[codec.LiteGroupInfo](ctx, v, d.Topic, codec.RequestGetLiteGroupInfo, h)
 	row := liteGroupRow{Name: group}
 	for _, info := range all {
 		if oldest := info.EarliestUnconsumedTimestamp; info.TotalLagCount > 0 {

@@ -7,6 +7,7 @@ import (
 
 	"rmq/internal/front/overview"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -26,7 +27,7 @@ func (all permits) seesUser(name string) bool {
 	return all[0].User == name || all.allow(acl.ClusterResource, "", acl.Get)
 }
 
-func (all permits) seesQuota(q protocol.QuotaUsage) bool {
+func (all permits) seesQuota(q codec.QuotaUsage) bool {
 	switch q.Owner {
 	case overview.OwnerTopic:
 		return all.seesTopic(q.Name)
@@ -153,7 +154,7 @@ func (c *Console) askBrokers(ctx context.Context, a *access) ([]*verdict, error)
 func (a *access) askPermit(ctx context.Context, addr string) (*acl.Permit, error) {
 	ctx, cancel := context.WithTimeout(ctx, verdictTime)
 	defer cancel()
-	resp, err := a.client.Admin().Invoke(ctx, addr, protocol.RequestGetPermit, nil, nil)
+	resp, err := codec.Invoke(ctx, a.client.Admin(), addr, codec.RequestGetPermit, nil, nil)
 	if err == nil {
 		err = resp.Err()
 	}

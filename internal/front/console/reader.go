@@ -15,6 +15,7 @@ import (
 	_ "time/tzdata" // a container may have no time zones
 
 	"rmq/client"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -298,7 +299,7 @@ func (r reader) functions() template.FuncMap {
 		return r.zoneName(time.Now())
 	}
 	model := func(name string) string {
-		if name == protocol.LiteSelective {
+		if name == codec.LiteSelective {
 			name = "lite topics"
 		}
 		return r.say(name)

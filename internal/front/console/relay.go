@@ -8,6 +8,7 @@ import (
 
 	"rmq/client"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/holdup"
 	"rmq/remoting/protocol"
 )
@@ -27,25 +28,25 @@ func unfiltered(ctx context.Context) context.Context {
 }
 
 // call sends a request on some connection.
-type call = func(ctx context.Context, addr string, req *protocol.Command) (*protocol.Command, error)
+type call = func(ctx context.Context, addr string, req *codec.Command) (*codec.Command, error)
 
 // extLogin names a login of the password file in a request, and so in the audit line of the node that serves it.
 const extLogin = "consoleLogin"
 
 // Relay gets each administrative request of the client, and chooses who signs it. A user's request goes out as that
 // user's, and the broker decides, unless it is one of the [summaries] or for a name server.
-func (a *access) Relay(ctx context.Context, addr string, req *protocol.Command, asLogin call) (*protocol.Command, error) {
+func (a *access) Relay(ctx context.Context, addr string, req *codec.Command, asLogin call) (*codec.Command, error) {
 	asNode := asLogin
 	if a.hasSecret() {
 		asNode = a.node.Call
 	}
-	code := protocol.RequestCode(req.Code)
+	code := codec.RequestCode(req.Code)
 	switch purpose := ctx.Value(signerKey{}); {
 	case purpose == forLogin, purpose == forPage && a.user:
 		return asNode(ctx, addr, req)
-	case code == protocol.RequestGetPermit && a.user:
+	case code == codec.RequestGetPermit && a.user:
 		return asLogin(ctx, addr, req)
-	case code == protocol.RequestGetPermit: // unsigned, it would be logged as an intrusion
+	case code == codec.RequestGetPermit: // unsigned, it would be logged as an intrusion
 		return asNode(ctx, addr, req)
 	case !a.user:
 		if a.acting && a.Name != "" {
@@ -66,7 +67,7 @@ func (a *access) Relay(ctx context.Context, addr string, req *protocol.Command, 
 	}
 	resp, err := asNode(ctx, addr, req)
 	if err == nil && s.extra && answered(resp.Err(), protocol.ResponseNoPermission) {
-		resp = protocol.NewResponse(req, protocol.ResponseSuccess, "")
+		resp = codec.NewResponse(req, protocol.ResponseSuccess, "")
 		resp.Body = []byte("{}")
 	}
 	if err != nil || s.filter == nil {
@@ -80,40 +81,40 @@ func (a *access) Relay(ctx context.Context, addr string, req *protocol.Command, 
 func (a *access) toNameServer(
 	ctx context.Context,
 	addr string,
-	req *protocol.Command,
+	req *codec.Command,
 	asLogin, asNode call,
-) (*protocol.Command, error) {
+) (*codec.Command, error) {
 	allowed := false
 	send := asNode
 	need := "the rights of a super user"
-	switch topic := req.GetString("topic"); protocol.RequestCode(req.Code) {
-	case protocol.RequestGetBrokerClusterInfo, protocol.RequestGetSystemTopicListFromNS:
+	switch topic := req.GetString("topic"); codec.RequestCode(req.Code) {
+	case codec.RequestGetBrokerClusterInfo, codec.RequestGetSystemTopicListFromNS:
 		allowed = true
-	case protocol.RequestGetAllTopicListFromNameServer:
+	case codec.RequestGetAllTopicListFromNameServer:
 		resp, err := asNode(ctx, addr, req)
 		if err != nil {
 			return nil, err
 		}
 		return ownTopics(a.permits, resp)
-	case protocol.RequestGetRouteInfoByTopic:
+	case codec.RequestGetRouteInfoByTopic:
 		allowed = a.permits.seesTopic(topic)
 		need = "a right to Topic:" + topic
 
 	// These two follow the deletion of a topic at its brokers.
-	case protocol.RequestDeleteTopicInNameServer:
+	case codec.RequestDeleteTopicInNameServer:
 		allowed = a.may(acl.TopicResource, topic, acl.Delete)
 		req.Add(extLogin, a.Name)
-	case protocol.RequestDeleteKVConfig:
+	case codec.RequestDeleteKVConfig:
 		allowed = req.GetString("namespace") == client.OrderNamespace && a.may(acl.TopicResource, req.GetString("key"), acl.Delete)
 		req.Add(extLogin, a.Name)
 
-	case protocol.RequestWipeWritePermOfBroker, protocol.RequestAddWritePermOfBroker:
+	case codec.RequestWipeWritePermOfBroker, codec.RequestAddWritePermOfBroker:
 		for _, v := range a.verdicts {
 			allowed = allowed || v.Name == req.GetString("brokerName") && a.mayCluster(v.Cluster, acl.Update)
 		}
 		send = asLogin
 		need = "Update on the cluster"
-	case protocol.RequestGetNameServerConfig:
+	case codec.RequestGetNameServerConfig:
 		allowed = a.mayCluster("", acl.Get)
 		send = asLogin
 		need = "Get on the cluster"
@@ -122,7 +123,7 @@ func (a *access) toNameServer(
 		send = asLogin
 	}
 	if !allowed {
-		return protocol.NewResponse(req, protocol.ResponseNoPermission, fmt.Sprintf("access denied: user %s needs %s", a.Name, need)), nil
+		return codec.NewResponse(req, protocol.ResponseNoPermission, fmt.Sprintf("access denied: user %s needs %s", a.Name, need)), nil
 	}
 	return send(ctx, addr, req)
 }
@@ -136,7 +137,7 @@ type summary struct {
 }
 
 // isFor reports whether the user sees all that a request names.
-func (s summary) isFor(p permits, req *protocol.Command) bool {
+func (s summary) isFor(p permits, req *codec.Command) bool {
 	named := false
 	for field, sees := range map[string]func(string) bool{
 		"topic":         p.seesTopic,
@@ -154,64 +155,64 @@ func (s summary) isFor(p permits, req *protocol.Command) bool {
 	return named || s.list
 }
 
-var summaries = map[protocol.RequestCode]summary{
-	protocol.RequestGetHistory:                 {},
-	protocol.RequestGetTopicConfig:             {},
-	protocol.RequestGetTopicStatsInfo:          {},
-	protocol.RequestGetSubscriptionGroupConfig: {},
-	protocol.RequestGetMessageState:            {},
-	protocol.RequestQueryTopicConsumeByWho: {filter: editing(func(p permits, b *protocol.GroupList) {
+var summaries = map[codec.RequestCode]summary{
+	codec.RequestGetHistory:                 {},
+	codec.RequestGetTopicConfig:             {},
+	codec.RequestGetTopicStatsInfo:          {},
+	codec.RequestGetSubscriptionGroupConfig: {},
+	codec.RequestGetMessageState:            {},
+	codec.RequestQueryTopicConsumeByWho: {filter: editing(func(p permits, b *codec.GroupList) {
 		b.GroupList = slices.DeleteFunc(b.GroupList, func(g string) bool { return !p.seesGroup(g) })
 	})},
-	protocol.RequestGetLagCauses: {filter: editing(func(p permits, b *[]holdup.Cause) {
+	codec.RequestGetLagCauses: {filter: editing(func(p permits, b *[]holdup.Cause) {
 		for i, c := range *b {
 			if !p.seesTopic(c.Topic) {
 				(*b)[i].Topic = "…"
 			}
 		}
 	})},
-	protocol.RequestGetConsumeStats: {filter: editing(func(p permits, b *protocol.ConsumeStats) {
+	codec.RequestGetConsumeStats: {filter: editing(func(p permits, b *protocol.ConsumeStats) {
 		keepKeys(b.OffsetTable, func(q client.MessageQueue) bool { return p.seesTopic(q.Topic) })
 	})},
-	protocol.RequestGetConsumerConnectionList: {filter: editing(func(p permits, b *protocol.ConsumerConnection) {
+	codec.RequestGetConsumerConnectionList: {filter: editing(func(p permits, b *protocol.ConsumerConnection) {
 		keepKeys(b.SubscriptionTable, p.seesTopic)
 	})},
 
-	protocol.RequestGetSystemTopicListFromBroker: {list: true, extra: true, filter: ownTopics},
-	protocol.RequestGetAllSubscriptionGroupConfig: {list: true, extra: true, filter: editing(func(p permits, b *protocol.SubscriptionGroupWrapper) {
+	codec.RequestGetSystemTopicListFromBroker: {list: true, extra: true, filter: ownTopics},
+	codec.RequestGetAllSubscriptionGroupConfig: {list: true, extra: true, filter: editing(func(p permits, b *protocol.SubscriptionGroupWrapper) {
 		keepKeys(b.SubscriptionGroupTable, p.seesGroup)
 		keepKeys(b.ForbiddenTable, p.seesGroup)
 	})},
-	protocol.RequestGetBrokerConsumeStats: {list: true, filter: editing(func(p permits, b *protocol.ConsumeStatsList) {
-		*b = protocol.ConsumeStatsList{ConsumeStatsList: b.ConsumeStatsList}
+	codec.RequestGetBrokerConsumeStats: {list: true, filter: editing(func(p permits, b *codec.ConsumeStatsList) {
+		*b = codec.ConsumeStatsList{ConsumeStatsList: b.ConsumeStatsList}
 		for _, groups := range b.ConsumeStatsList {
 			keepKeys(groups, p.seesGroup)
 		}
 	})},
-	protocol.RequestGetQuotaUsage: {list: true, filter: editing(func(p permits, b *[]protocol.QuotaUsage) {
-		*b = slices.DeleteFunc(*b, func(q protocol.QuotaUsage) bool { return !p.seesQuota(q) })
+	codec.RequestGetQuotaUsage: {list: true, filter: editing(func(p permits, b *[]codec.QuotaUsage) {
+		*b = slices.DeleteFunc(*b, func(q codec.QuotaUsage) bool { return !p.seesQuota(q) })
 	})},
 }
 
-var ownTopics = editing(func(p permits, b *protocol.TopicList) {
+var ownTopics = editing(func(p permits, b *codec.TopicList) {
 	b.TopicList = slices.DeleteFunc(b.TopicList, func(t string) bool { return !p.seesTopic(t) })
 })
 
 // filter removes from a response what a user may not see.
-type filter func(p permits, resp *protocol.Command) (*protocol.Command, error)
+type filter func(p permits, resp *codec.Command) (*codec.Command, error)
 
 // editing returns a filter for responses whose body is a T.
 func editing[T any](edit func(p permits, body *T)) filter {
-	return func(p permits, resp *protocol.Command) (*protocol.Command, error) {
+	return func(p permits, resp *codec.Command) (*codec.Command, error) {
 		if resp.Code != int32(protocol.ResponseSuccess) {
 			return resp, nil
 		}
 		var body T
-		if err := protocol.DecodeBody(resp.Body, &body); err != nil {
+		if err := codec.DecodeBody(resp.Body, &body); err != nil {
 			return nil, err
 		}
 		edit(p, &body)
-		resp.Body = protocol.EncodeBody(&body)
+		resp.Body = codec.EncodeBody(&body)
 		return resp, nil
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"rmq/client"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // tracks has the text for each state of a message in a group.
@@ -71,7 +71,7 @@ func trueFirst(a, b bool) int {
 
 // protocolName spells the protocol of a connection.
 func protocolName(name string) string {
-	if name == protocol.ClientGRPC {
+	if name == codec.ClientGRPC {
 		return "gRPC"
 	}
 	return "Remoting"

@@ -13,6 +13,7 @@ import (
 	"rmq/client"
 	"rmq/internal/disk/format"
 	"rmq/internal/front/overview"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/holdup"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -65,8 +66,8 @@ func (h holder) find(ctx context.Context, v *visit, key string, topics ...string
 		return nil, nil
 	}
 	for _, topic := range topics {
-		query := &protocol.QueryMessageHeader{Topic: topic, Key: key, MaxNum: maxRows, EndTimestamp: math.MaxInt64}
-		resp, err := v.Invoke(ctx, h.addr, protocol.RequestQueryMessage, query, nil)
+		query := &codec.QueryMessageHeader{Topic: topic, Key: key, MaxNum: maxRows, EndTimestamp: math.MaxInt64}
+		resp, err := codec.Invoke(ctx, v, h.addr, codec.RequestQueryMessage, query, nil)
 		if err == nil {
 			err = resp.Err()
 		}
@@ -123,8 +124,8 @@ func (h holder) waitingState(ctx context.Context, v *visit, m *client.MessageExt
 	var tx holdup.Transaction
 	var txErr error
 	if m.Topic == format.HalfTopic {
-		at := &protocol.ViewMessageHeader{Offset: m.CommitLogOffset}
-		txErr = overview.Ask(ctx, v.Admin, h.addr, protocol.RequestGetTransactionState, at, nil, &tx)
+		at := &codec.ViewMessageHeader{Offset: m.CommitLogOffset}
+		txErr = overview.Ask(ctx, v.Admin, h.addr, codec.RequestGetTransactionState, at, nil, &tx)
 	}
 	copies, err := h.find(ctx, v, m.UniqueKey(), m.Topic, format.GivenUpTopic, ownTopic(m))
 	if err != nil {
@@ -215,11 +216,11 @@ func (h holder) stateIn(ctx context.Context, v *visit, m *client.MessageExt, t c
 
 // offlineState returns the state of a message in a group without members, whose filter is not known.
 func (h holder) offlineState(ctx context.Context, v *visit, group string, m *client.MessageExt) *text {
-	at := &protocol.MessageStateHeader{ConsumerGroup: group, Topic: m.Topic, QueueID: m.Queue.QueueID, Offset: m.QueueOffset}
-	resp, err := v.Invoke(ctx, h.addr, protocol.RequestGetMessageState, at, nil)
-	var state protocol.MessageStateResponse
+	at := &codec.MessageStateHeader{ConsumerGroup: group, Topic: m.Topic, QueueID: m.Queue.QueueID, Offset: m.QueueOffset}
+	resp, err := codec.Invoke(ctx, v, h.addr, codec.RequestGetMessageState, at, nil)
+	var state codec.MessageStateResponse
 	switch {
-	case err != nil || resp.Err() != nil || protocol.DecodeExt(resp, &state) != nil: // Apache has no such request
+	case err != nil || resp.Err() != nil || codec.DecodeExt(resp, &state) != nil: // Apache has no such request
 		return say("offline")
 	case state.Consumed:
 		return say("offline: consumed or skipped")

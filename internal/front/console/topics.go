@@ -12,6 +12,7 @@ import (
 
 	"rmq/client"
 	"rmq/internal/front/overview"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -255,7 +256,7 @@ func viewTopic(ctx context.Context, v *visit) (any, error) {
 	}
 	d.Types = typesWith(d.Type)
 
-	h := askHistory(ctx, v, &protocol.HistoryHeader{Topic: name})
+	h := askHistory(ctx, v, &codec.HistoryHeader{Topic: name})
 	d.Charts = withoutLast(v.draw("In/s", h.in, h.end))
 
 	var liteErr error

@@ -11,7 +11,7 @@ import (
 	"rmq/client"
 	"rmq/internal/front/overview"
 	"rmq/internal/front/userdiff"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 var usersPage = &page{
@@ -44,7 +44,7 @@ type usersView struct {
 	Cluster     string
 	Clusters    []string
 	Required    bool // all masters require authentication
-	Users       []protocol.UserInfo
+	Users       []codec.UserInfo
 	Differences []userdiff.Difference
 }
 
@@ -76,7 +76,7 @@ func viewUsers(ctx context.Context, v *visit) (any, error) {
 	})
 	d.Required = !slices.Contains(open, true)
 
-	nameOf := func(u protocol.UserInfo) string {
+	nameOf := func(u codec.UserInfo) string {
 		return u.Username
 	}
 	d.Users, d.pager = part(all.Users, nameOf, v.form)
@@ -99,14 +99,14 @@ func compareUsers(ctx context.Context, v *visit, cluster string) (all *userdiff.
 
 type userView struct {
 	Cluster string
-	protocol.UserInfo
+	codec.UserInfo
 	Policies    []policyRow
 	Actions     []string
 	Differences []userdiff.Difference
 }
 
 type policyRow struct {
-	protocol.PolicyEntryInfo
+	codec.PolicyEntryInfo
 	Default bool // it applies if no other policy matches
 }
 
@@ -123,14 +123,14 @@ func viewUser(ctx context.Context, v *visit) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	at := slices.IndexFunc(all.Users, func(u protocol.UserInfo) bool { return u.Username == name })
+	at := slices.IndexFunc(all.Users, func(u codec.UserInfo) bool { return u.Username == name })
 	if at < 0 {
 		return nil, errors.Join(append(all.Unreached, fmt.Errorf("user %s: %w", name, client.ErrNotFound))...)
 	}
 	d.UserInfo = all.Users[at]
 	d.Differences = slices.DeleteFunc(all.Differences, func(x userdiff.Difference) bool { return x.User != name })
 
-	var acl protocol.ACLInfo
+	var acl codec.ACLInfo
 	for _, one := range all.ACLs {
 		if one.Subject == subject(name) {
 			acl = one
@@ -140,7 +140,7 @@ func viewUser(ctx context.Context, v *visit) (any, error) {
 		for _, e := range p.Entries {
 			d.Policies = append(d.Policies, policyRow{
 				PolicyEntryInfo: e,
-				Default:         p.PolicyType == protocol.PolicyDefault,
+				Default:         p.PolicyType == codec.PolicyDefault,
 			})
 		}
 	}
@@ -153,7 +153,7 @@ func subject(name string) string {
 }
 
 // changeAll sends a change to all masters of the cluster that the form names. Each master has a table of its own.
-func changeAll(ctx context.Context, v *visit, code protocol.RequestCode, header, about any) error {
+func changeAll(ctx context.Context, v *visit, code codec.RequestCode, header, about any) error {
 	masters, err := v.Masters(ctx, v.form.Get("cluster"))
 	if err != nil {
 		return err
@@ -172,7 +172,7 @@ func changeAll(ctx context.Context, v *visit, code protocol.RequestCode, header,
 }
 
 func createUser(ctx context.Context, v *visit) (*text, error) {
-	u := protocol.UserInfo{
+	u := codec.UserInfo{
 		Username: strings.TrimSpace(v.form.Get("user")),
 		Password: v.form.Get("password"),
 		UserType: v.form.Get("type"),
@@ -180,28 +180,28 @@ func createUser(ctx context.Context, v *visit) (*text, error) {
 	if u.Username == "" || u.Password == "" {
 		return nil, say("give the user a name and a password")
 	}
-	header := &protocol.UserHeader{Username: u.Username}
-	err := changeAll(ctx, v, protocol.RequestAuthCreateUser, header, &u)
+	header := &codec.UserHeader{Username: u.Username}
+	err := changeAll(ctx, v, codec.RequestAuthCreateUser, header, &u)
 	return say("user %s was created", u.Username), err
 }
 
 // changeUser keeps the old password if the form has none.
 func changeUser(ctx context.Context, v *visit) (*text, error) {
 	name := v.form.Get("user")
-	u := protocol.UserInfo{
+	u := codec.UserInfo{
 		Password:   v.form.Get("password"),
 		UserType:   v.form.Get("type"),
 		UserStatus: v.form.Get("status"),
 	}
-	header := &protocol.UserHeader{Username: name}
-	err := changeAll(ctx, v, protocol.RequestAuthUpdateUser, header, &u)
+	header := &codec.UserHeader{Username: name}
+	err := changeAll(ctx, v, codec.RequestAuthUpdateUser, header, &u)
 	return say("user %s was changed", name), err
 }
 
 func deleteUser(ctx context.Context, v *visit) (*text, error) {
 	name := v.form.Get("user")
-	header := &protocol.UserHeader{Username: name}
-	err := changeAll(ctx, v, protocol.RequestAuthDeleteUser, header, nil)
+	header := &codec.UserHeader{Username: name}
+	err := changeAll(ctx, v, codec.RequestAuthDeleteUser, header, nil)
 	return say("user %s was deleted", name), err
 }
 
@@ -216,7 +216,7 @@ func putPolicy(ctx context.Context, v *visit) (*text, error) {
 	isSeparator := func(r rune) bool {
 		return r == ',' || r == ' '
 	}
-	e := protocol.PolicyEntryInfo{
+	e := codec.PolicyEntryInfo{
 		Resource:  resource,
 		Actions:   v.form["action"],
 		Decision:  v.form.Get("decision"),
@@ -226,13 +226,13 @@ func putPolicy(ctx context.Context, v *visit) (*text, error) {
 		return nil, say("give a name, or a beginning with *, and at least one action")
 	}
 
-	policy := protocol.PolicyInfo{
-		PolicyType: protocol.PolicyCustom,
-		Entries:    []protocol.PolicyEntryInfo{e},
+	policy := codec.PolicyInfo{
+		PolicyType: codec.PolicyCustom,
+		Entries:    []codec.PolicyEntryInfo{e},
 	}
-	acl := &protocol.ACLInfo{Policies: []protocol.PolicyInfo{policy}}
-	header := &protocol.ACLHeader{Subject: subject(name)}
-	err := changeAll(ctx, v, protocol.RequestAuthUpdateACL, header, acl)
+	acl := &codec.ACLInfo{Policies: []codec.PolicyInfo{policy}}
+	header := &codec.ACLHeader{Subject: subject(name)}
+	err := changeAll(ctx, v, codec.RequestAuthUpdateACL, header, acl)
 	return say("user %s has a policy for %s", name, resource), err
 }
 
@@ -243,10 +243,10 @@ func deletePolicy(ctx context.Context, v *visit) (*text, error) {
 		// A request without a resource would delete all policies of the user.
 		return nil, say("choose a policy")
 	}
-	header := &protocol.ACLHeader{
+	header := &codec.ACLHeader{
 		Subject:  subject(name),
 		Resource: resource,
 	}
-	err := changeAll(ctx, v, protocol.RequestAuthDeleteACL, header, nil)
+	err := changeAll(ctx, v, codec.RequestAuthDeleteACL, header, nil)
 	return say("user %s has no policy for %s any more", name, resource), err
 }

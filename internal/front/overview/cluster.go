@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"rmq/client"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -78,11 +79,11 @@ type Broker struct {
 	TimerPlace  int64   `json:"timerOffsetBehind"`
 	Error       string  `json:"error,omitempty"` // why the broker did not answer
 
-	Build    string                `json:"-"` // the version of rmq; for one of Apache's, Version
-	GRPCAddr string                `json:"-"` // "" if it has no such port
-	Status   replication.Status    `json:"-"` // zero for one of Apache's
-	Scrub    *protocol.ScrubStatus `json:"-"` // nil for one without a scrubber
-	Err      error                 `json:"-"` // Error is its text
+	Build    string             `json:"-"` // the version of rmq; for one of Apache's, Version
+	GRPCAddr string             `json:"-"` // "" if it has no such port
+	Status   replication.Status `json:"-"` // zero for one of Apache's
+	Scrub    *codec.ScrubStatus `json:"-"` // nil for one without a scrubber
+	Err      error              `json:"-"` // Error is its text
 }
 
 // Loads queries the brokers, all at once. A broker that does not answer has a row with its error, which is also part
@@ -137,7 +138,7 @@ func (r *Broker) Fill(info map[string]string, now time.Time) {
 	}
 	r.DiskRatio = FirstNumber(info["commitLogDiskRatio"])
 	r.Active = info["brokerActive"] == "true"
-	if json.Unmarshal([]byte(info[protocol.ScrubKey]), &r.Scrub) != nil {
+	if json.Unmarshal([]byte(info[codec.ScrubKey]), &r.Scrub) != nil {
 		r.Scrub = nil
 	}
 

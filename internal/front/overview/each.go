@@ -8,7 +8,7 @@ import (
 
 	"rmq/client"
 	"rmq/internal/base/run"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // atOnce bounds the requests that one call of [Each] has under way.
@@ -50,19 +50,19 @@ func Ask(
 	ctx context.Context,
 	a *client.Admin,
 	addr string,
-	code protocol.RequestCode,
+	code codec.RequestCode,
 	header, about, body any,
 ) error {
 	var text []byte
 	if about != nil {
-		text = protocol.EncodeBody(about)
+		text = codec.EncodeBody(about)
 	}
-	resp, err := a.Invoke(ctx, addr, code, header, text)
+	resp, err := codec.Invoke(ctx, a, addr, code, header, text)
 	if err == nil {
 		err = resp.Err()
 	}
 	if err == nil && body != nil && len(resp.Body) > 0 {
-		err = protocol.DecodeBody(resp.Body, body)
+		err = codec.DecodeBody(resp.Body, body)
 	}
 	return err
 }

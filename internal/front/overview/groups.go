@@ -12,6 +12,8 @@ import (
 	"sync"
 
 	"rmq/client"
+	"rmq/internal/front/diagnose"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -59,13 +61,13 @@ func Lags(ctx context.Context, a *client.Admin) (map[string]Lag, error) {
 	if err != nil {
 		return nil, err
 	}
-	lists := make([]protocol.ConsumeStatsList, len(nodes))
+	lists := make([]codec.ConsumeStatsList, len(nodes))
 	err = Each(ctx, len(nodes), func(ctx context.Context, i int) error {
 		if nodes[i].ID != protocol.MasterID {
 			return nil
 		}
-		h := &protocol.BrokerLagHeader{BehindOnly: true}
-		return Ask(ctx, a, nodes[i].Addr, protocol.RequestGetBrokerConsumeStats, h, nil, &lists[i])
+		h := &codec.BrokerLagHeader{BehindOnly: true}
+		return Ask(ctx, a, nodes[i].Addr, codec.RequestGetBrokerConsumeStats, h, nil, &lists[i])
 	})
 
 	lags := map[string]Lag{}
@@ -89,15 +91,15 @@ func Lags(ctx context.Context, a *client.Admin) (map[string]Lag, error) {
 // reports that it pulls, so the progress at the brokers decides first.
 func TypeOf(cc *protocol.ConsumerConnection, lag Lag) string {
 	viaGRPC := slices.ContainsFunc(cc.ConnectionSet, func(c protocol.Connection) bool {
-		return c.Protocol == protocol.ClientGRPC
+		return c.Protocol == codec.ClientGRPC
 	})
 	if lag.Mode != "" || viaGRPC {
 		return "POP"
 	}
 	types := map[string]string{
-		protocol.ConsumeActively:  "PULL",
-		protocol.ConsumePassively: "PUSH",
-		protocol.ConsumePop:       "POP",
+		codec.ConsumeActively:  "PULL",
+		codec.ConsumePassively: "PUSH",
+		codec.ConsumePop:       "POP",
 	}
 	return types[cc.ConsumeType]
 }
@@ -182,7 +184,7 @@ func AskGroup(ctx context.Context, a *client.Admin, group string) Group {
 		return cmp.Compare(a.Version, b.Version)
 	})
 	row.Count = len(cc.ConnectionSet)
-	row.Version = protocol.VersionName(oldest.Version)
+	row.Version = codec.VersionName(oldest.Version)
 	row.Model = cc.MessageModel
 	row.Type = TypeOf(cc, row.Lag)
 	return row
@@ -194,7 +196,7 @@ type Member struct {
 	Addr     string `json:"clientAddr" col:"#ClientAddr"`
 	Language string `json:"language" col:"#Language"`
 	Version  string `json:"version" col:"#Version"`
-	Protocol string `json:"protocol,omitempty"` // see [protocol.ExtProtocol]
+	Protocol string `json:"protocol,omitempty"` // see [codec.ExtProtocol]
 }
 
 // Members are the connections of a group as rows, sorted.
@@ -205,7 +207,7 @@ func Members(set []protocol.Connection) []Member {
 			ClientID: c.ClientID,
 			Addr:     c.ClientAddr,
 			Language: c.Language.String(),
-			Version:  protocol.VersionName(c.Version),
+			Version:  codec.VersionName(c.Version),
 			Protocol: c.Protocol,
 		})
 	}
@@ -220,13 +222,13 @@ func Members(set []protocol.Connection) []Member {
 func Owners(
 	ctx context.Context, a *client.Admin, group string, members []protocol.Connection,
 ) (map[client.MessageQueue]string, []error) {
-	tables := make([]map[client.MessageQueue]protocol.ProcessQueueInfo, len(members))
+	tables := make([]map[client.MessageQueue]codec.ProcessQueueInfo, len(members))
 	errs := make([]error, len(members))
 	_ = Each(ctx, len(members), func(ctx context.Context, i int) error { // the errors are in errs
-		if members[i].Protocol == protocol.ClientGRPC {
+		if members[i].Protocol == codec.ClientGRPC {
 			return nil // it owns no queue
 		}
-		info, err := a.RunningInfo(ctx, group, members[i].ClientID, false)
+		info, err := diagnose.RunningInfo(ctx, a, group, members[i].ClientID, false)
 		if err != nil {
 			errs[i] = fmt.Errorf("member %s of %s does not tell its queues: %w", members[i].ClientID, group, err)
 			return nil

@@ -10,6 +10,7 @@ import (
 
 	"rmq/client"
 	"rmq/internal/server/health"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -71,7 +72,7 @@ func (p *probe) askNameServer(ctx context.Context, a *client.Admin) error {
 	h := &struct {
 		InternalAddrs bool `ext:"internalAddrs"`
 	}{true}
-	if err := Ask(ctx, a, p.Addr, protocol.RequestGetBrokerClusterInfo, h, nil, &p.routes); err != nil {
+	if err := Ask(ctx, a, p.Addr, codec.RequestGetBrokerClusterInfo, h, nil, &p.routes); err != nil {
 		return err
 	}
 	return p.askReport(ctx, a)
@@ -81,9 +82,9 @@ func (p *probe) askBroker(ctx context.Context, a *client.Admin) error {
 	if p.Addr == "" {
 		return errors.New("its leader has had no contact with it")
 	}
-	var info protocol.KVTable
-	h := &protocol.RuntimeInfoHeader{ReplicationOnly: true}
-	if err := Ask(ctx, a, p.Addr, protocol.RequestGetBrokerRuntimeInfo, h, nil, &info); err != nil {
+	var info codec.KVTable
+	h := &codec.RuntimeInfoHeader{ReplicationOnly: true}
+	if err := Ask(ctx, a, p.Addr, codec.RequestGetBrokerRuntimeInfo, h, nil, &info); err != nil {
 		return err
 	}
 	_, p.Role, p.status = Role(Node{ID: p.id}, info.Table)
@@ -94,7 +95,7 @@ func (p *probe) askBroker(ctx context.Context, a *client.Admin) error {
 // askReport leaves the report nil if the node does not support the request.
 func (p *probe) askReport(ctx context.Context, a *client.Admin) error {
 	sent := time.Now()
-	resp, err := a.Invoke(ctx, p.Addr, protocol.RequestGetHealth, nil, nil)
+	resp, err := codec.Invoke(ctx, a, p.Addr, codec.RequestGetHealth, nil, nil)
 	if err != nil || protocol.ResponseCode(resp.Code) == protocol.ResponseRequestCodeNotSupported {
 		return err
 	}

@@ -10,10 +10,11 @@ import (
 	"rmq/client"
 	"rmq/internal/server/attribute"
 	"rmq/internal/server/quota"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
-// The values of [protocol.QuotaUsage.Owner].
+// The values of [codec.QuotaUsage.Owner].
 const (
 	OwnerTopic = "topic"
 	OwnerGroup = "group"
@@ -22,7 +23,7 @@ const (
 
 // Quota is one quota at one broker.
 type Quota struct {
-	protocol.QuotaUsage
+	codec.QuotaUsage
 	Broker string `json:"broker"`
 	Addr   string `json:"addr"`
 }
@@ -31,8 +32,8 @@ type Quota struct {
 var ErrNoQuotas = errors.New("it has no quotas")
 
 // QuotaUsageAt returns the quotas that requests to the broker at addr have counted towards, or [ErrNoQuotas].
-func QuotaUsageAt(ctx context.Context, a *client.Admin, addr string) (all []protocol.QuotaUsage, err error) {
-	err = Ask(ctx, a, addr, protocol.RequestGetQuotaUsage, nil, nil, &all)
+func QuotaUsageAt(ctx context.Context, a *client.Admin, addr string) (all []codec.QuotaUsage, err error) {
+	err = Ask(ctx, a, addr, codec.RequestGetQuotaUsage, nil, nil, &all)
 	if rejected, ok := errors.AsType[*protocol.RemoteError](err); ok && rejected.Code == protocol.ResponseRequestCodeNotSupported {
 		return nil, ErrNoQuotas
 	}
@@ -42,7 +43,7 @@ func QuotaUsageAt(ctx context.Context, a *client.Admin, addr string) (all []prot
 // Limiting returns the quotas that have delayed or rejected a request in the last 10 s. It costs one small request to each
 // node. The error names those that do not respond.
 func Limiting(ctx context.Context, a *client.Admin, nodes []Node) ([]Quota, error) {
-	all, err := gatherQuotas(ctx, nodes, func(ctx context.Context, n Node) ([]protocol.QuotaUsage, error) {
+	all, err := gatherQuotas(ctx, nodes, func(ctx context.Context, n Node) ([]codec.QuotaUsage, error) {
 		return QuotaUsageAt(ctx, a, n.Addr)
 	})
 	return slices.DeleteFunc(all, func(q Quota) bool { return !q.Limiting }), err
@@ -51,7 +52,7 @@ func Limiting(ctx context.Context, a *client.Admin, nodes []Node) ([]Quota, erro
 // Quotas returns every quota of the masters, and those that slaves and followers have applied. It reads all metadata of
 // the masters. The error names the nodes whose part is missing or incomplete.
 func Quotas(ctx context.Context, a *client.Admin, nodes []Node) ([]Quota, error) {
-	return gatherQuotas(ctx, nodes, func(ctx context.Context, n Node) ([]protocol.QuotaUsage, error) {
+	return gatherQuotas(ctx, nodes, func(ctx context.Context, n Node) ([]codec.QuotaUsage, error) {
 		all, err := QuotaUsageAt(ctx, a, n.Addr)
 		if err != nil || n.ID != protocol.MasterID {
 			return all, err
@@ -75,7 +76,7 @@ func Quotas(ctx context.Context, a *client.Admin, nodes []Node) ([]Quota, error)
 func gatherQuotas(
 	ctx context.Context,
 	nodes []Node,
-	at func(context.Context, Node) ([]protocol.QuotaUsage, error),
+	at func(context.Context, Node) ([]codec.QuotaUsage, error),
 ) ([]Quota, error) {
 	parts := make([][]Quota, len(nodes))
 	err := Each(ctx, len(nodes), func(ctx context.Context, i int) error {
@@ -98,10 +99,10 @@ func gatherQuotas(
 }
 
 // quotasSetAt returns the quotas in the metadata of the broker at addr, without their usage.
-func quotasSetAt(ctx context.Context, a *client.Admin, addr string) (all []protocol.QuotaUsage, err error) {
+func quotasSetAt(ctx context.Context, a *client.Admin, addr string) (all []codec.QuotaUsage, err error) {
 	add := func(owner, name string, kind quota.Kind, attributes map[string]string) {
 		if r := kind.Rates(attributes); r != (quota.Amount{}) {
-			all = append(all, protocol.QuotaUsage{Owner: owner, Name: name, Action: kind.Action(), Messages: r.Messages, Bytes: r.Bytes})
+			all = append(all, codec.QuotaUsage{Owner: owner, Name: name, Action: kind.Action(), Messages: r.Messages, Bytes: r.Bytes})
 		}
 	}
 
@@ -121,8 +122,8 @@ func quotasSetAt(ctx context.Context, a *client.Admin, addr string) (all []proto
 		add(OwnerGroup, name, quota.GroupReceive, c.Attributes)
 	}
 
-	var users []protocol.UserInfo
-	err = Ask(ctx, a, addr, protocol.RequestAuthListUser, &protocol.ListUsersHeader{}, nil, &users)
+	var users []codec.UserInfo
+	err = Ask(ctx, a, addr, codec.RequestAuthListUser, &codec.ListUsersHeader{}, nil, &users)
 	for _, u := range users {
 		attributes := attribute.Parse(u.Attributes)
 		add(OwnerUser, u.Username, quota.UserSend, attributes)

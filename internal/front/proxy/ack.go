@@ -3,9 +3,9 @@ package proxy
 import (
 	"context"
 
+	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
 	"rmq/message"
-	"rmq/remoting/protocol"
 )
 
 // settle sends a request about a received message to its broker.
@@ -13,8 +13,8 @@ func (s *Server) settle(
 	ctx context.Context,
 	c *client,
 	group, topic, handle string,
-	request func(r *receipt) *protocol.Command,
-) (*receipt, *protocol.Command, *v2.Status) {
+	request func(r *receipt) *codec.Command,
+) (*receipt, *codec.Command, *v2.Status) {
 	r, ok := parseReceipt(handle)
 	if !ok {
 		return nil, nil, statusf(v2.Code_INVALID_RECEIPT_HANDLE, "%.100q is no receipt handle of this broker", handle)
@@ -27,7 +27,7 @@ func (s *Server) settle(
 		req.Remove("topic")
 		req.Add("topic", topic)
 	}
-	resp, st := s.atHolder(ctx, c, topic, r.broker, func(addr string) (*protocol.Command, error) {
+	resp, st := s.atHolder(ctx, c, topic, r.broker, func(addr string) (*codec.Command, error) {
 		return c.call(ctx, addr, req)
 	})
 	return r, resp, st
@@ -38,8 +38,8 @@ func (s *Server) atHolder(
 	ctx context.Context,
 	c *client,
 	topic, broker string,
-	ask func(addr string) (*protocol.Command, error),
-) (*protocol.Command, *v2.Status) {
+	ask func(addr string) (*codec.Command, error),
+) (*codec.Command, *v2.Status) {
 	resp, st := s.atLeader(ctx, c, topic, broker, true, ask)
 	if resp != nil || !isUnrouted(st) {
 		return resp, st
@@ -58,14 +58,14 @@ func (s *Server) atHolder(
 func (s *Server) ack(ctx context.Context, c *client, group, topic, handle string) *v2.Status {
 	r, ok := parseReceipt(handle)
 	if !ok || !r.isPlain() {
-		_, _, st := s.settle(ctx, c, group, topic, handle, func(r *receipt) *protocol.Command {
+		_, _, st := s.settle(ctx, c, group, topic, handle, func(r *receipt) *codec.Command {
 			return r.ack(group, topic, false)
 		})
 		return st
 	}
 
-	_, st := s.atHolder(ctx, c, topic, r.broker, func(addr string) (*protocol.Command, error) {
-		send := func(req *protocol.Command) (*protocol.Command, error) {
+	_, st := s.atHolder(ctx, c, topic, r.broker, func(addr string) (*codec.Command, error) {
+		send := func(req *codec.Command) (*codec.Command, error) {
 			return c.call(ctx, addr, req)
 		}
 		if addr != "" {
@@ -156,14 +156,14 @@ func (s *Server) ChangeInvisibleDuration(
 	}
 
 	topic, group := c.names(ctx, req.GetTopic(), req.GetGroup())
-	change := func(r *receipt) *protocol.Command {
+	change := func(r *receipt) *codec.Command {
 		return r.change(group, topic, d.Milliseconds(), req.GetSuspend())
 	}
 	r, resp, st := s.settle(ctx, c, group, topic, req.GetReceiptHandle(), change)
 	answer.Status = st
 
-	var h protocol.ChangeInvisibleTimeResponse
-	if st.Code == v2.Code_OK && protocol.DecodeExt(resp, &h) == nil {
+	var h codec.ChangeInvisibleTimeResponse
+	if st.Code == v2.Code_OK && codec.DecodeExt(resp, &h) == nil {
 		r.popped = h.PopTime
 		r.invisible = h.InvisibleTime
 		answer.ReceiptHandle = r.String()
@@ -182,7 +182,7 @@ func (s *Server) ForwardMessageToDeadLetterQueue(
 	}
 
 	topic, group := c.names(ctx, req.GetTopic(), req.GetGroup())
-	giveUp := func(r *receipt) *protocol.Command {
+	giveUp := func(r *receipt) *codec.Command {
 		return r.ack(group, topic, true)
 	}
 	_, _, st := s.settle(ctx, c, group, topic, req.GetReceiptHandle(), giveUp)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -94,8 +95,8 @@ func (s *Server) lacks(ctx context.Context, c *client, b *brokerQueues, topic st
 	if b.BrokerName == s.broker.Config().BrokerName {
 		return s.broker.Topics.Get(topic) == nil
 	}
-	header := protocol.GetTopicConfigHeader{Topic: topic}
-	err := s.query(ctx, c, b.addr, protocol.RequestGetTopicConfig, header, &protocol.TopicConfigAndMapping{})
+	header := codec.GetTopicConfigHeader{Topic: topic}
+	err := s.query(ctx, c, b.addr, codec.RequestGetTopicConfig, header, &codec.TopicConfigAndMapping{})
 	rejected, ok := errors.AsType[*protocol.RemoteError](err)
 	return ok && rejected.Code == protocol.ResponseTopicNotExist
 }

@@ -15,6 +15,7 @@ import (
 	"rmq/auth"
 	"rmq/internal/base/memory"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	v2 "rmq/internal/wire/v2"
 	"rmq/remoting/protocol"
@@ -285,7 +286,7 @@ func isDone(l *remoting.Conn) bool {
 var errNotAsked = errors.New("no connection to the broker")
 
 // call sends a request to the broker at addr and waits for the answer.
-func (c *client) call(ctx context.Context, addr string, req *protocol.Command) (*protocol.Command, error) {
+func (c *client) call(ctx context.Context, addr string, req *codec.Command) (*codec.Command, error) {
 	l, err := c.link(ctx, addr)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errNotAsked, err)
@@ -294,19 +295,19 @@ func (c *client) call(ctx context.Context, addr string, req *protocol.Command) (
 }
 
 // ask signs a request, sends it over l, and waits for the answer.
-func (c *client) ask(ctx context.Context, l *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+func (c *client) ask(ctx context.Context, l *remoting.Conn, req *codec.Command) (*codec.Command, error) {
 	c.sign(req)
 	return l.Call(ctx, req)
 }
 
 // sign gives req the client's language and version, and its signature if it has credentials.
-func (c *client) sign(req *protocol.Command) {
+func (c *client) sign(req *codec.Command) {
 	c.mu.Lock()
 	req.Language = c.language
 	c.mu.Unlock()
 	req.Version = c.version
 	// The binary header is cheaper than JSON. Only sends use it: the codes of pop do not fit into its 16 bits.
-	if req.Code == int32(protocol.RequestSendMessageV2) {
+	if req.Code == int32(codec.RequestSendMessageV2) {
 		req.Serialize = protocol.Binary
 	}
 

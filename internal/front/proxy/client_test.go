@@ -18,6 +18,7 @@ import (
 	"rmq/internal/lab/labtest"
 	"rmq/internal/server/certs/certtest"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	v2 "rmq/internal/wire/v2"
 	"rmq/message"
@@ -35,12 +36,12 @@ func from(ip string) grpc.DialOption {
 // allow creates the user shop, who may send to all topics from the addresses.
 func (r *running) allow(t *testing.T, addrs ...string) {
 	require.NoError(t, r.b.Users.Change(func(t *acl.Table) (*acl.Table, error) {
-		t, err := t.CreateUser(protocol.UserInfo{Username: "shop", Password: "secret-2"})
+		t, err := t.CreateUser(codec.UserInfo{Username: "shop", Password: "secret-2"})
 		if err != nil {
 			return nil, err
 		}
-		entry := protocol.PolicyEntryInfo{Resource: "Topic:*", Actions: []string{"Pub"}, SourceIPs: addrs, Decision: "Allow"}
-		return t.PutACL(protocol.ACLInfo{Subject: "User:shop", Policies: []protocol.PolicyInfo{{Entries: []protocol.PolicyEntryInfo{entry}}}})
+		entry := codec.PolicyEntryInfo{Resource: "Topic:*", Actions: []string{"Pub"}, SourceIPs: addrs, Decision: "Allow"}
+		return t.PutACL(codec.ACLInfo{Subject: "User:shop", Policies: []codec.PolicyInfo{{Entries: []codec.PolicyEntryInfo{entry}}}})
 	}))
 }
 
@@ -60,7 +61,7 @@ func TestClientChanges(t *testing.T) {
 	require.Equal(t, v2.Code_UNAUTHORIZED, r.user(t, "p1", from("127.0.0.78")).signed("shop", "secret-2").trySend("t").Code)
 
 	require.NoError(t, r.b.Users.Change(func(t *acl.Table) (*acl.Table, error) {
-		return t.UpdateUser(protocol.UserInfo{Username: "shop", Password: "secret-3"})
+		return t.UpdateUser(codec.UserInfo{Username: "shop", Password: "secret-3"})
 	}))
 	st := r.user(t, "p1", from("127.0.0.77")).signed("shop", "secret-3").trySend("t")
 	require.Equal(t, v2.Code_OK, st.Code, st.Message)
@@ -152,10 +153,10 @@ func TestInspectConsumer(t *testing.T) {
 	stream, _, err := r.user(t, "c2").start(v2.ClientType_PUSH_CONSUMER, "g")
 	require.NoError(t, err)
 
-	ask := protocol.NewRequest(protocol.RequestGetConsumerRunningInfo)
-	protocol.EncodeExt(ask, protocol.GetConsumerRunningInfoHeader{ConsumerGroup: "g", ClientID: "c2"})
-	var info protocol.ConsumerRunningInfo
-	require.NoError(t, protocol.DecodeBody(u.remoting(r, ask).Body, &info))
+	ask := codec.NewRequest(codec.RequestGetConsumerRunningInfo)
+	codec.EncodeExt(ask, codec.GetConsumerRunningInfoHeader{ConsumerGroup: "g", ClientID: "c2"})
+	var info codec.ConsumerRunningInfo
+	require.NoError(t, codec.DecodeBody(u.remoting(r, ask).Body, &info))
 	require.Equal(t, "Chats", info.SubscriptionSet[0].Topic)
 
 	for code, want := range map[v2.Code]protocol.CMResult{v2.Code_OK: protocol.CMSuccess, v2.Code_FAILED_TO_CONSUME_MESSAGE: protocol.CMLater} {
@@ -171,10 +172,10 @@ func TestInspectConsumer(t *testing.T) {
 			}))
 		})
 		id := message.ID{Host: netip.MustParseAddrPort("127.0.0.1:1"), Pos: handle.pos}
-		ask = protocol.NewRequest(protocol.RequestConsumeMessageDirectly)
-		protocol.EncodeExt(ask, protocol.ConsumeMessageDirectlyHeader{ConsumerGroup: "g", ClientID: "c2", MsgID: id.String()})
+		ask = codec.NewRequest(codec.RequestConsumeMessageDirectly)
+		codec.EncodeExt(ask, codec.ConsumeMessageDirectlyHeader{ConsumerGroup: "g", ClientID: "c2", MsgID: id.String()})
 		var result protocol.ConsumeMessageDirectlyResult
-		require.NoError(t, protocol.DecodeBody(u.remoting(r, ask).Body, &result))
+		require.NoError(t, codec.DecodeBody(u.remoting(r, ask).Body, &result))
 		require.Equal(t, want, result.ConsumeResult)
 		listener.Wait()
 	}
@@ -226,11 +227,11 @@ func TestChecksWithoutStream(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, direct.Close()) }()
 	require.Eventually(t, func() bool {
-		req := protocol.NewRequest(protocol.RequestGetMaxOffset)
-		protocol.EncodeExt(req, protocol.QueueHeader{Topic: "RMQ_SYS_TRANS_HALF_TOPIC"})
+		req := codec.NewRequest(codec.RequestGetMaxOffset)
+		codec.EncodeExt(req, codec.QueueHeader{Topic: "RMQ_SYS_TRANS_HALF_TOPIC"})
 		resp, err := direct.Call(t.Context(), a.b.Config().ClientAddr(), req)
-		var copies protocol.OffsetResponse
-		return err == nil && protocol.DecodeExt(resp, &copies) == nil && copies.Offset > 25
+		var copies codec.OffsetResponse
+		return err == nil && codec.DecodeExt(resp, &copies) == nil && copies.Offset > 25
 	}, time.Minute, 10*time.Millisecond, "it is checked more than 15 times")
 
 	for stream := open(u.ctx); ; {
@@ -252,7 +253,7 @@ func TestSettleAfterDeletionElsewhere(t *testing.T) {
 	u.send(note("t", "1", "a"))
 	m := u.all("g", "t", 1, func(r *v2.ReceiveMessageRequest) { r.MessageQueue.Broker.Name = "broker-b" })[0]
 
-	del := protocol.NewRequest(protocol.RequestDeleteTopicInBroker)
+	del := codec.NewRequest(codec.RequestDeleteTopicInBroker)
 	del.Add("topic", "t")
 	u.remoting(b, del)
 	a.routeTo(t, "t")

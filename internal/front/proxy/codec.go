@@ -99,19 +99,19 @@ type response struct {
 	to      *connection
 }
 
-// codec encodes responses into buffers that count as unsent until gRPC has written them. [call] decodes the requests.
-type codec struct{}
+// protoCodec encodes responses into buffers that count as unsent until gRPC has written them. [call] decodes the requests.
+type protoCodec struct{}
 
 // Name implements encoding.CodecV2.
-func (codec) Name() string { return "proto" }
+func (protoCodec) Name() string { return "proto" }
 
 // Unmarshal implements encoding.CodecV2.
-func (codec) Unmarshal(mem.BufferSlice, any) error {
+func (protoCodec) Unmarshal(mem.BufferSlice, any) error {
 	return errors.New("BUG: a request was read past its call")
 }
 
 // Marshal implements encoding.CodecV2.
-func (codec) Marshal(v any) (mem.BufferSlice, error) {
+func (protoCodec) Marshal(v any) (mem.BufferSlice, error) {
 	r := v.(response)
 	if buf := encodeStored(r.message); buf != nil && mem.IsBelowBufferPoolingThreshold(len(buf)) {
 		return mem.BufferSlice{mem.SliceBuffer(buf)}, nil

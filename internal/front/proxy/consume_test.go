@@ -14,8 +14,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
-	"rmq/remoting/protocol"
 )
 
 // receive receives what there is within the polling time.
@@ -235,7 +235,7 @@ func TestSentBack(t *testing.T) {
 	require.True(t, ok)
 	c, no := r.s.client(metadata.NewIncomingContext(u.ctx, metadata.Pairs(headerClientID, "old")))
 	require.Nil(t, no)
-	back := protocol.NewRequest(protocol.RequestConsumerSendMsgBack)
+	back := codec.NewRequest(codec.RequestConsumerSendMsgBack)
 	back.AddInt("offset", handle.pos)
 	back.Add("group", "g")
 	back.AddInt("delayLevel", 1)

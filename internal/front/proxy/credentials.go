@@ -13,6 +13,7 @@ import (
 	"rmq/auth"
 	"rmq/internal/broker"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
 	"rmq/remoting/protocol"
 )
@@ -149,9 +150,9 @@ var languages = map[v2.Language]protocol.Language{
 func versionNumber(text string) int32 {
 	name := "V" + strings.ReplaceAll(text, ".", "_")
 	for n := range int32(700) {
-		if protocol.VersionName(n) == name {
+		if codec.VersionName(n) == name {
 			return n
 		}
 	}
-	return protocol.Version
+	return codec.Version
 }

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
 	"rmq/remoting/protocol"
 )
@@ -30,7 +31,7 @@ func TestRoutesNeedARight(t *testing.T) {
 	require.Equal(t, v2.Code_UNAUTHORIZED, route("wages"))
 
 	require.NoError(t, r.b.Users.Change(func(t *acl.Table) (*acl.Table, error) {
-		return t.UpdateUser(protocol.UserInfo{Username: "shop", UserStatus: protocol.UserDisabled})
+		return t.UpdateUser(codec.UserInfo{Username: "shop", UserStatus: codec.UserDisabled})
 	}))
 	require.Equal(t, v2.Code_UNAUTHORIZED, route("orders"))
 }

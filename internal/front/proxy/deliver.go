@@ -11,9 +11,9 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
 	"rmq/message"
-	"rmq/remoting/protocol"
 )
 
 // receiveStream carries the answer to a receive: a status, the messages, and the time of delivery.
@@ -48,10 +48,10 @@ func sendStatus(stream receiveStream, st *v2.Status) error {
 }
 
 // records yields the messages of the answer to a pop, with their receipts. Each is valid until the next.
-func (r *receiving) records(resp *protocol.Command) iter.Seq2[*message.Record, *receipt] {
+func (r *receiving) records(resp *codec.Command) iter.Seq2[*message.Record, *receipt] {
 	return func(yield func(*message.Record, *receipt) bool) {
-		var h protocol.PopLiteResponse // the fields that both kinds of pop have
-		if protocol.DecodeExt(resp, &h) != nil {
+		var h codec.PopLiteResponse // the fields that both kinds of pop have
+		if codec.DecodeExt(resp, &h) != nil {
 			return
 		}
 
@@ -80,7 +80,7 @@ func (r *receiving) records(resp *protocol.Command) iter.Seq2[*message.Record, *
 }
 
 // deliver sends the messages of an answer to the client. If that fails, they become visible again at once.
-func (r *receiving) deliver(stream receiveStream, resp *protocol.Command) error {
+func (r *receiving) deliver(stream receiveStream, resp *codec.Command) error {
 	defer r.conn.popped.Release(int64(len(resp.Body)))
 	err := stream.Send(statusPart(statusOK))
 	for rec, handle := range r.records(resp) {
@@ -125,8 +125,8 @@ func (r *receiving) send(stream receiveStream, rec *message.Record, handle *rece
 
 // giveBack makes the messages of an answer visible again, because the client has not got them. It does not block, and
 // does not keep resp.
-func (r *receiving) giveBack(resp *protocol.Command) {
-	var requests []*protocol.Command
+func (r *receiving) giveBack(resp *codec.Command) {
+	var requests []*codec.Command
 	for _, handle := range r.records(resp) {
 		requests = append(requests, handle.change(r.group, r.topic, 0, true))
 	}

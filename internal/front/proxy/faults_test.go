@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/proto"
 
+	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -22,7 +23,7 @@ import (
 // Each test here is about a fault that users of Apache's proxy have reported.
 
 // remoting sends a request to the broker as a client of 4.x does.
-func (u *user) remoting(r *running, req *protocol.Command) *protocol.Command {
+func (u *user) remoting(r *running, req *codec.Command) *codec.Command {
 	u.t.Helper()
 	from := peer.NewContext(u.ctx, &peer.Peer{Addr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1}})
 	c, no := r.s.client(metadata.NewIncomingContext(from, metadata.Pairs(headerClientID, "old")))
@@ -51,7 +52,7 @@ func TestTopicMadeAgain(t *testing.T) {
 	u := r.user(t, "c1")
 	u.send(note("t", "1", "old"))
 	old := u.all("g", "t", 1, nil)
-	del := protocol.NewRequest(protocol.RequestDeleteTopicInBroker)
+	del := codec.NewRequest(codec.RequestDeleteTopicInBroker)
 	del.Add("topic", "t")
 	u.remoting(r, del)
 	require.NoError(t, r.b.Topics.Put(t.Context(), protocol.NewTopicConfig("t", 1)))
@@ -156,11 +157,11 @@ func TestSeenByOperators(t *testing.T) {
 	u := r.user(t, "c1")
 	u.send(note("t", "1", "a"))
 	lag := func() (n int64) {
-		ask := protocol.NewRequest(protocol.RequestGetConsumeStats)
+		ask := codec.NewRequest(codec.RequestGetConsumeStats)
 		ask.Add("consumerGroup", "g")
 		ask.Add("topic", "t")
 		var stats protocol.ConsumeStats
-		require.NoError(t, protocol.DecodeBody(u.remoting(r, ask).Body, &stats))
+		require.NoError(t, codec.DecodeBody(u.remoting(r, ask).Body, &stats))
 		for _, q := range stats.OffsetTable {
 			n += q.BrokerOffset - q.ConsumerOffset
 		}
@@ -170,13 +171,13 @@ func TestSeenByOperators(t *testing.T) {
 	require.EqualValues(t, 1, lag())
 	require.Equal(t, v2.Code_OK, u.ack("g", "t", got[0]))
 	require.Zero(t, lag())
-	ask := protocol.NewRequest(protocol.RequestGetConsumerConnectionList)
+	ask := codec.NewRequest(codec.RequestGetConsumerConnectionList)
 	ask.Add("consumerGroup", "g")
 	var seen protocol.ConsumerConnection
-	require.NoError(t, protocol.DecodeBody(u.remoting(r, ask).Body, &seen))
+	require.NoError(t, codec.DecodeBody(u.remoting(r, ask).Body, &seen))
 	require.Len(t, seen.ConnectionSet, 1)
 	c := seen.ConnectionSet[0]
-	require.Equal(t, []any{"c1", protocol.Java, "V5_2_1"}, []any{c.ClientID, c.Language, protocol.VersionName(c.Version)})
+	require.Equal(t, []any{"c1", protocol.Java, "V5_2_1"}, []any{c.ClientID, c.Language, codec.VersionName(c.Version)})
 }
 
 // Proves that a group gets the first messages of queues that are added to its topic.

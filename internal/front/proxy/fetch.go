@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	v2 "rmq/internal/wire/v2"
 	"rmq/remoting/protocol"
@@ -46,7 +47,7 @@ func (r *receiving) awaitRoom(ctx context.Context) *v2.Status {
 }
 
 // fetch pops at addr. The messages of the response count in conn.popped.
-func (r *receiving) fetch(ctx context.Context, addr string) (*protocol.Command, error) {
+func (r *receiving) fetch(ctx context.Context, addr string) (*codec.Command, error) {
 	r.addr = addr
 	end := time.UnixMilli(r.header.BornTime + r.header.PollTime)
 	for {
@@ -57,7 +58,7 @@ func (r *receiving) fetch(ctx context.Context, addr string) (*protocol.Command, 
 
 		for err == nil && isTooLarge(resp) {
 			// The next pop may begin at another queue, or find more messages.
-			size, _ := strconv.ParseInt(resp.GetString(protocol.ExtBatchBytes), 10, 64)
+			size, _ := strconv.ParseInt(resp.GetString(codec.ExtBatchBytes), 10, 64)
 			resp, err = r.fetchLarge(ctx, min(max(size+size/2, smallBatchBytes), largeBatchBytes))
 		}
 		takenByOthers := err == nil && resp.Code == int32(protocol.ResponsePollingTimeout)
@@ -68,12 +69,12 @@ func (r *receiving) fetch(ctx context.Context, addr string) (*protocol.Command, 
 }
 
 // isTooLarge reports whether a pop has taken nothing because the next batch is larger than it allows.
-func isTooLarge(resp *protocol.Command) bool {
+func isTooLarge(resp *codec.Command) bool {
 	return resp.Code == int32(protocol.ResponsePullRetryImmediately)
 }
 
 // fetchLarge waits for so many bytes of memory, and pops a batch that fits into them.
-func (r *receiving) fetchLarge(ctx context.Context, bytes int64) (*protocol.Command, error) {
+func (r *receiving) fetchLarge(ctx context.Context, bytes int64) (*codec.Command, error) {
 	waiting, cancel := r.patience(ctx)
 	defer cancel()
 	select {
@@ -89,7 +90,7 @@ func (r *receiving) fetchLarge(ctx context.Context, bytes int64) (*protocol.Comm
 }
 
 // request builds the pop for a broker.
-func (r *receiving) request(poll time.Duration, maxBytes int64) *protocol.Command {
+func (r *receiving) request(poll time.Duration, maxBytes int64) *codec.Command {
 	h := r.header
 	h.PollTime = max(poll, 0).Milliseconds()
 	h.BornTime = time.Now().UnixMilli()
@@ -99,8 +100,8 @@ func (r *receiving) request(poll time.Duration, maxBytes int64) *protocol.Comman
 	if r.lite {
 		return r.liteRequest(&h)
 	}
-	req := protocol.NewRequest(protocol.RequestPopMessage)
-	protocol.EncodeExt(req, h)
+	req := codec.NewRequest(codec.RequestPopMessage)
+	codec.EncodeExt(req, h)
 	return req
 }
 
@@ -113,7 +114,7 @@ const (
 
 // wait sends one pop and waits for the answer. If the client has gone by then, the messages go back at once.
 // It releases the bytes that the caller has reserved; without any it asks for a small batch.
-func (r *receiving) wait(ctx context.Context, poll time.Duration, reserved int64) (*protocol.Command, error) {
+func (r *receiving) wait(ctx context.Context, poll time.Duration, reserved int64) (*codec.Command, error) {
 	l, err := r.c.link(ctx, r.addr)
 	if err != nil {
 		r.conn.popped.Release(reserved)
@@ -124,7 +125,7 @@ func (r *receiving) wait(ctx context.Context, poll time.Duration, reserved int64
 
 	var state atomic.Int32
 	done := make(chan struct{})
-	var resp *protocol.Command
+	var resp *codec.Command
 	call := &remoting.Call{Request: req, Timeout: max(poll, 0) + graceTime}
 	call.Done = func(call *remoting.Call) {
 		resp, err = r.keep(call, reserved)
@@ -159,8 +160,8 @@ func (r *receiving) wait(ctx context.Context, poll time.Duration, reserved int64
 
 // cancel ends the wait of a pop at its broker.
 func (r *receiving) cancel(l *remoting.Conn, opaque int32) {
-	req := protocol.NewRequest(protocol.RequestCancelPop)
-	protocol.EncodeExt(req, protocol.CancelPopHeader{
+	req := codec.NewRequest(codec.RequestCancelPop)
+	codec.EncodeExt(req, codec.CancelPopHeader{
 		ConsumerGroup: r.group,
 		Topic:         r.topic,
 		Opaque:        opaque,
@@ -172,7 +173,7 @@ func (r *receiving) cancel(l *remoting.Conn, opaque int32) {
 
 // keep copies the answer to a pop out of the buffer of its link. From here on its messages count in conn.popped, in
 // place of the reserved bytes.
-func (r *receiving) keep(call *remoting.Call, reserved int64) (*protocol.Command, error) {
+func (r *receiving) keep(call *remoting.Call, reserved int64) (*codec.Command, error) {
 	resp := call.Response
 	var size int64
 	if call.Err == nil && resp.Code == int32(protocol.ResponseSuccess) {

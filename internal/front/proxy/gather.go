@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -16,10 +17,10 @@ type ackKey struct{ group, topic string }
 
 // ackBatch is a set of acknowledgements that share a request. The call that began the batch sends it.
 type ackBatch struct {
-	receipts []*receipt        // under the lock of the gatherer, until the batch is sealed
-	sealed   bool              // it takes no more receipts; under the same lock
-	done     chan struct{}     // closed when the request has ended
-	accepted *protocol.Command // the response if the broker has accepted all receipts; valid after done
+	receipts []*receipt     // under the lock of the gatherer, until the batch is sealed
+	sealed   bool           // it takes no more receipts; under the same lock
+	done     chan struct{}  // closed when the request has ended
+	accepted *codec.Command // the response if the broker has accepted all receipts; valid after done
 }
 
 // gatherer merges the concurrent acknowledgements of one client for the broker in this process. The official clients
@@ -33,11 +34,11 @@ type gatherer struct {
 }
 
 // sendFunc sends a request to the broker and waits for the response.
-type sendFunc func(req *protocol.Command) (*protocol.Command, error)
+type sendFunc func(req *codec.Command) (*codec.Command, error)
 
 // ack acknowledges a message for which [receipt.isPlain] is true. It returns the broker's response, which other calls
 // may share.
-func (g *gatherer) ack(ctx context.Context, key ackKey, r *receipt, send sendFunc) (*protocol.Command, error) {
+func (g *gatherer) ack(ctx context.Context, key ackKey, r *receipt, send sendFunc) (*codec.Command, error) {
 	b, previous, first := g.join(key, r)
 	if first {
 		g.seal(ctx, b, previous)
@@ -117,12 +118,12 @@ func (g *gatherer) end(key ackKey, b *ackBatch) {
 
 // batchAck builds one request for receipts of the same broker, for all of which [receipt.isPlain] is true. It sorts
 // them.
-func batchAck(group, topic string, all []*receipt) *protocol.Command {
+func batchAck(group, topic string, all []*receipt) *codec.Command {
 	slices.SortFunc(all, func(a, b *receipt) int {
 		return cmp.Or(cmp.Compare(a.queue, b.queue), cmp.Compare(a.popped, b.popped), cmp.Compare(a.offset, b.offset))
 	})
 
-	body := protocol.BatchAckBody{BrokerName: all[0].broker}
+	body := codec.BatchAckBody{BrokerName: all[0].broker}
 	for len(all) > 0 {
 		// Bit n, counted from the lowest bit of the first byte, selects the message at the first offset + n.
 		first := all[0]
@@ -137,7 +138,7 @@ func batchAck(group, topic string, all []*receipt) *protocol.Command {
 			bits[n/8] |= 1 << (n % 8)
 			last = n
 		}
-		body.Acks = append(body.Acks, protocol.BatchAck{
+		body.Acks = append(body.Acks, codec.BatchAck{
 			ConsumerGroup: group,
 			Topic:         topic,
 			StartOffset:   first.offset,
@@ -147,7 +148,7 @@ func batchAck(group, topic string, all []*receipt) *protocol.Command {
 		})
 	}
 
-	req := protocol.NewRequest(protocol.RequestBatchAckMessage)
-	req.Body = protocol.EncodeBody(body)
+	req := codec.NewRequest(codec.RequestBatchAckMessage)
+	req.Body = codec.EncodeBody(body)
 	return req
 }

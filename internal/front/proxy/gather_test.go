@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -32,9 +33,9 @@ func newAckStage(t *testing.T) *ackStage {
 }
 
 // receiptsOf returns the messages that a batch request names.
-func receiptsOf(t require.TestingT, req *protocol.Command) (all []receipt) {
-	var body protocol.BatchAckBody
-	require.NoError(t, protocol.DecodeBody(req.Body, &body))
+func receiptsOf(t require.TestingT, req *codec.Command) (all []receipt) {
+	var body codec.BatchAckBody
+	require.NoError(t, codec.DecodeBody(req.Body, &body))
 	for _, a := range body.Acks {
 		bits, err := base64.StdEncoding.DecodeString(a.BitSet)
 		require.NoError(t, err)
@@ -49,19 +50,19 @@ func receiptsOf(t require.TestingT, req *protocol.Command) (all []receipt) {
 
 // call begins an acknowledgement and returns when it blocks. The result gets its response code, or -1 for an error.
 func (s *ackStage) call(ctx context.Context, topic string, offset int64) chan protocol.ResponseCode {
-	send := func(req *protocol.Command) (*protocol.Command, error) {
+	send := func(req *codec.Command) (*codec.Command, error) {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
 		sent := ackRequest{offsets: []int64{offset}, respond: make(chan protocol.ResponseCode)}
-		if req.Code == int32(protocol.RequestBatchAckMessage) {
+		if req.Code == int32(codec.RequestBatchAckMessage) {
 			sent.offsets = nil
 			for _, r := range receiptsOf(s.t, req) {
 				sent.offsets = append(sent.offsets, r.offset)
 			}
 		}
 		s.requests <- sent
-		return protocol.NewResponse(req, <-sent.respond, ""), nil
+		return codec.NewResponse(req, <-sent.respond, ""), nil
 	}
 
 	outcome := make(chan protocol.ResponseCode, 1)

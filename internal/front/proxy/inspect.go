@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	v2 "rmq/internal/wire/v2"
 	"rmq/message"
@@ -20,28 +21,28 @@ const questionWait = 4 * time.Second
 // answerLater answers an administrator's request, which a broker has relayed, with the body that f returns.
 func (c *client) answerLater(
 	l *remoting.Conn,
-	req *protocol.Command,
-	f func(ctx context.Context, req *protocol.Command) (body any, err error),
+	req *codec.Command,
+	f func(ctx context.Context, req *codec.Command) (body any, err error),
 ) {
 	req = req.Clone() // the connection reuses its buffer
 	c.s.group.TryGo("inspect", func(ctx context.Context) error {
 		body, err := f(ctx, req)
 		if err != nil {
 			remark := fmt.Sprintf("the gRPC client %s: %v", c.id, err)
-			l.Reply(req, protocol.NewResponse(req, protocol.ResponseSystemError, remark))
+			l.Reply(req, codec.NewResponse(req, protocol.ResponseSystemError, remark))
 			return nil
 		}
-		resp := protocol.NewResponse(req, protocol.ResponseSuccess, "")
-		resp.Body = protocol.EncodeBody(body)
+		resp := codec.NewResponse(req, protocol.ResponseSuccess, "")
+		resp.Body = codec.EncodeBody(body)
 		l.Reply(req, resp)
 		return nil
 	})
 }
 
 // runningInfo describes a consumer. Its settings have the subscriptions; only the threads need a question.
-func (c *client) runningInfo(ctx context.Context, req *protocol.Command) (any, error) {
-	var h protocol.GetConsumerRunningInfoHeader
-	if err := protocol.DecodeExt(req, &h); err != nil {
+func (c *client) runningInfo(ctx context.Context, req *codec.Command) (any, error) {
+	var h codec.GetConsumerRunningInfoHeader
+	if err := codec.DecodeExt(req, &h); err != nil {
 		return nil, err
 	}
 	r := c.current()
@@ -50,17 +51,17 @@ func (c *client) runningInfo(ctx context.Context, req *protocol.Command) (any, e
 	}
 
 	group := c.s.groupConfig(ctx, c, r.group(), r.consumes()...)
-	info := protocol.ConsumerRunningInfo{
+	info := codec.ConsumerRunningInfo{
 		Properties: map[string]string{
-			protocol.PropConsumeType:            r.consumeType(),
-			protocol.PropConsumeOrderly:         strconv.FormatBool(group.ConsumeMessageOrderly),
-			protocol.PropClientVersion:          protocol.VersionName(c.version),
-			protocol.PropConsumerStartTimestamp: strconv.FormatInt(c.began.UnixMilli(), 10),
+			codec.PropConsumeType:            r.consumeType(),
+			codec.PropConsumeOrderly:         strconv.FormatBool(group.ConsumeMessageOrderly),
+			codec.PropClientVersion:          codec.VersionName(c.version),
+			codec.PropConsumerStartTimestamp: strconv.FormatInt(c.began.UnixMilli(), 10),
 		},
 		SubscriptionSet:  r.subscriptions(),
-		MQTable:          map[protocol.MessageQueue]protocol.ProcessQueueInfo{},
-		MQPopTable:       map[protocol.MessageQueue]protocol.PopProcessQueueInfo{},
-		StatusTable:      map[string]protocol.ConsumeStatus{},
+		MQTable:          map[protocol.MessageQueue]codec.ProcessQueueInfo{},
+		MQPopTable:       map[protocol.MessageQueue]codec.PopProcessQueueInfo{},
+		StatusTable:      map[string]codec.ConsumeStatus{},
 		UserConsumerInfo: map[string]string{},
 	}
 	if !h.JstackEnable {
@@ -81,7 +82,7 @@ func (c *client) runningInfo(ctx context.Context, req *protocol.Command) (any, e
 }
 
 // consumeDirectly lets a push consumer consume the message in the request.
-func (c *client) consumeDirectly(ctx context.Context, req *protocol.Command) (any, error) {
+func (c *client) consumeDirectly(ctx context.Context, req *codec.Command) (any, error) {
 	var rec message.Record
 	if err := message.ParseRecord(req.Body, &rec); err != nil {
 		return nil, err

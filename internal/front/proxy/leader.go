@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rmq/internal/base/run"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	v2 "rmq/internal/wire/v2"
 	"rmq/remoting/protocol"
@@ -35,9 +36,9 @@ func (s *Server) callLeader(
 	c *client,
 	topic, name string,
 	repeatable bool,
-	req *protocol.Command,
-) (*protocol.Command, *v2.Status) {
-	return s.atLeader(ctx, c, topic, name, repeatable, func(addr string) (*protocol.Command, error) {
+	req *codec.Command,
+) (*codec.Command, *v2.Status) {
+	return s.atLeader(ctx, c, topic, name, repeatable, func(addr string) (*codec.Command, error) {
 		return c.call(ctx, addr, req)
 	})
 }
@@ -50,8 +51,8 @@ func (s *Server) atLeader(
 	c *client,
 	topic, name string,
 	repeatable bool,
-	ask func(addr string) (*protocol.Command, error),
-) (*protocol.Command, *v2.Status) {
+	ask func(addr string) (*codec.Command, error),
+) (*codec.Command, *v2.Status) {
 	// Only the first attempt may use a cached route.
 	age := routeAge
 	for end := time.Now().Add(leaderWait); ; age = 0 {
@@ -75,7 +76,7 @@ func (s *Server) atLeader(
 }
 
 // isNotAvailable reports whether a node has refused a request because it does not serve it at present.
-func isNotAvailable(resp *protocol.Command) bool {
+func isNotAvailable(resp *codec.Command) bool {
 	return resp.Code == int32(protocol.ResponseServiceNotAvailable) &&
 		bytes.HasPrefix(resp.Remark, []byte("service not available now"))
 }

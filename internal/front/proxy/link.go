@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -34,8 +35,8 @@ func (s *Server) dial(ctx context.Context, c *client, addr string) (*remoting.Co
 		return nil, err
 	}
 
-	req := protocol.NewRequest(protocol.RequestForwardFor)
-	req.Add(protocol.ExtForwardedFor, c.from.String())
+	req := codec.NewRequest(codec.RequestForwardFor)
+	req.Add(codec.ExtForwardedFor, c.from.String())
 	s.signAsNode(req)
 	resp, err := l.Call(ctx, req)
 	// Apache's brokers and earlier releases do not know the request, and judge the address of this node.
@@ -62,23 +63,23 @@ func (fromBroker) Closed(*remoting.Conn, error) {}
 
 // Serve implements remoting.Handler. A broker sends requests only after a client's heartbeat, and by then the
 // connection has its state.
-func (h fromBroker) Serve(l *remoting.Conn, req *protocol.Command) {
+func (h fromBroker) Serve(l *remoting.Conn, req *codec.Command) {
 	c, ok := l.State().(*client)
 	if !ok {
 		return
 	}
 
-	switch protocol.RequestCode(req.Code) {
-	case protocol.RequestCheckTransactionState:
+	switch codec.RequestCode(req.Code) {
+	case codec.RequestCheckTransactionState:
 		c.recover(req)
-	case protocol.RequestNotifyUnsubscribeLite:
+	case codec.RequestNotifyUnsubscribeLite:
 		c.lose(req.GetString("liteTopic"))
-	case protocol.RequestGetConsumerRunningInfo:
+	case codec.RequestGetConsumerRunningInfo:
 		c.answerLater(l, req, c.runningInfo)
-	case protocol.RequestConsumeMessageDirectly:
+	case codec.RequestConsumeMessageDirectly:
 		c.answerLater(l, req, c.consumeDirectly)
 	default:
 		remark := "the client " + c.id + " speaks gRPC, and cannot be asked this"
-		l.Reply(req, protocol.NewResponse(req, protocol.ResponseRequestCodeNotSupported, remark))
+		l.Reply(req, codec.NewResponse(req, protocol.ResponseRequestCodeNotSupported, remark))
 	}
 }

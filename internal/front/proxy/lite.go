@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -32,8 +33,8 @@ func (c *client) checkLite(ctx context.Context, r *role, group *protocol.Subscri
 		return nil // its first subscription names the topic
 	}
 
-	st := c.subscribeLite(ctx, &protocol.LiteSubscription{
-		Action: protocol.LitePartialAdd,
+	st := c.subscribeLite(ctx, &codec.LiteSubscription{
+		Action: codec.LitePartialAdd,
 		Group:  r.group(),
 		Topic:  topics[0],
 	})
@@ -73,7 +74,7 @@ func (s *Server) syncLite(ctx context.Context, req *v2.SyncLiteSubscriptionReque
 		}
 	}
 	topic, group := c.names(ctx, req.GetTopic(), req.GetGroup())
-	return c.subscribeLite(ctx, &protocol.LiteSubscription{
+	return c.subscribeLite(ctx, &codec.LiteSubscription{
 		Action:       req.GetAction().String(),
 		Group:        group,
 		Topic:        topic,
@@ -84,23 +85,23 @@ func (s *Server) syncLite(ctx context.Context, req *v2.SyncLiteSubscriptionReque
 }
 
 // offsetOption converts the place at which a subscription begins. It returns nil if the client has chosen none.
-func offsetOption(o *v2.OffsetOption) *protocol.OffsetOption {
+func offsetOption(o *v2.OffsetOption) *codec.OffsetOption {
 	switch o := o.GetOffsetType().(type) {
 	case *v2.OffsetOption_Policy_:
-		return &protocol.OffsetOption{Type: protocol.OffsetByPolicy, Value: int64(o.Policy)}
+		return &codec.OffsetOption{Type: codec.OffsetByPolicy, Value: int64(o.Policy)}
 	case *v2.OffsetOption_Offset:
-		return &protocol.OffsetOption{Type: protocol.OffsetByNumber, Value: o.Offset}
+		return &codec.OffsetOption{Type: codec.OffsetByNumber, Value: o.Offset}
 	case *v2.OffsetOption_TailN:
-		return &protocol.OffsetOption{Type: protocol.OffsetByTail, Value: o.TailN}
+		return &codec.OffsetOption{Type: codec.OffsetByTail, Value: o.TailN}
 	case *v2.OffsetOption_Timestamp:
-		return &protocol.OffsetOption{Type: protocol.OffsetByTime, Value: o.Timestamp}
+		return &codec.OffsetOption{Type: codec.OffsetByTime, Value: o.Timestamp}
 	}
 	return nil
 }
 
 // subscribeLite sends a change to every broker of the topic, and returns the first failure.
 // Each broker needs it: a lite topic moves to another one when the route changes.
-func (c *client) subscribeLite(ctx context.Context, change *protocol.LiteSubscription) *v2.Status {
+func (c *client) subscribeLite(ctx context.Context, change *codec.LiteSubscription) *v2.Status {
 	s := c.s
 	g := s.groupConfig(ctx, c, change.Group, change.Topic)
 	if g.LiteParent() != "" && g.LiteParent() != change.Topic {
@@ -113,8 +114,8 @@ func (c *client) subscribeLite(ctx context.Context, change *protocol.LiteSubscri
 	}
 
 	change.ClientID = c.id
-	body := protocol.EncodeBody(protocol.LiteSubscriptionBody{
-		SubscriptionSet: []protocol.LiteSubscription{*change},
+	body := codec.EncodeBody(codec.LiteSubscriptionBody{
+		SubscriptionSet: []codec.LiteSubscription{*change},
 	})
 	outcome := statusOK
 	for i := range r.brokers {
@@ -122,7 +123,7 @@ func (c *client) subscribeLite(ctx context.Context, change *protocol.LiteSubscri
 		if b.Perm&protocol.PermRead == 0 {
 			continue
 		}
-		req := protocol.NewRequest(protocol.RequestLiteSubscriptionCtl)
+		req := codec.NewRequest(codec.RequestLiteSubscriptionCtl)
 		req.Body = body
 		_, st := s.callLeader(ctx, c, change.Topic, b.BrokerName, true, req)
 		if outcome.Code == v2.Code_OK {
@@ -140,18 +141,18 @@ func (c *client) leaveLite(ctx context.Context) {
 		return
 	}
 	// If this fails, the broker drops them after some minutes.
-	c.subscribeLite(ctx, &protocol.LiteSubscription{
-		Action: protocol.LiteCompleteRemove,
+	c.subscribeLite(ctx, &codec.LiteSubscription{
+		Action: codec.LiteCompleteRemove,
 		Group:  r.group(),
 		Topic:  topics[0],
 	})
 }
 
 // liteRequest builds the pop for a client's lite topics.
-func (r *receiving) liteRequest(h *protocol.PopMessageHeader) *protocol.Command {
+func (r *receiving) liteRequest(h *codec.PopMessageHeader) *codec.Command {
 	push := h.Hold != ""
-	req := protocol.NewRequest(protocol.RequestPopLiteMessage)
-	protocol.EncodeExt(req, protocol.PopLiteHeader{
+	req := codec.NewRequest(codec.RequestPopLiteMessage)
+	codec.EncodeExt(req, codec.PopLiteHeader{
 		ClientID:      r.c.id,
 		ConsumerGroup: r.group,
 		Topic:         r.topic,

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
 	"rmq/remoting/protocol"
 )
@@ -86,8 +87,8 @@ func TestCancelledReceive(t *testing.T) {
 	u := r.user(t, "c1")
 	awaitPops := func(n int) {
 		labtest.Eventually(t, pollTime/2, fmt.Sprint(n, " pops wait"), func() bool {
-			req := protocol.NewRequest(protocol.RequestPollingInfo)
-			protocol.EncodeExt(req, protocol.PollingInfoHeader{ConsumerGroup: "g", Topic: "t", QueueID: -1})
+			req := codec.NewRequest(codec.RequestPollingInfo)
+			codec.EncodeExt(req, codec.PollingInfoHeader{ConsumerGroup: "g", Topic: "t", QueueID: -1})
 			return u.remoting(r, req).GetString("pollingNum") == fmt.Sprint(n)
 		})
 	}

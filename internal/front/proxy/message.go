@@ -16,9 +16,9 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
 	"rmq/message"
-	"rmq/remoting/protocol"
 )
 
 // propRaw is the user property of a message whose properties are not all UTF-8. It has their stored bytes, in Base64.
@@ -40,8 +40,8 @@ func bodyOf(m *message.Record, limit int) ([]byte, v2.Encoding) {
 	if !isPacked(m) {
 		return m.Body, v2.Encoding_IDENTITY
 	}
-	c, _ := protocol.CompressionOf(int32(m.SysFlag)) // Decompress rejects an unknown one
-	plain, err := protocol.Decompress(nil, m.Body, c, limit)
+	c, _ := codec.CompressionOf(int32(m.SysFlag)) // Decompress rejects an unknown one
+	plain, err := codec.Decompress(nil, m.Body, c, limit)
 	if err != nil {
 		return m.Body, v2.Encoding_GZIP
 	}

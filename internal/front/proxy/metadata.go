@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -21,13 +22,13 @@ func (s *Server) query(
 	ctx context.Context,
 	c *client,
 	addr string,
-	code protocol.RequestCode,
+	code codec.RequestCode,
 	header, body any,
 ) error {
 	ctx, cancel := context.WithTimeout(ctx, metadataWait)
 	defer cancel()
-	req := protocol.NewRequest(code)
-	protocol.EncodeExt(req, header)
+	req := codec.NewRequest(code)
+	codec.EncodeExt(req, header)
 	if !s.signAsNode(req) {
 		c.sign(req)
 	}
@@ -39,7 +40,7 @@ func (s *Server) query(
 	if err != nil {
 		return err
 	}
-	return protocol.DecodeBody(resp.Body, body)
+	return codec.DecodeBody(resp.Body, body)
 }
 
 // silence returns errSilent for an error that is no response of a server, and else nil.
@@ -51,7 +52,7 @@ func silence(err error) error {
 }
 
 // signAsNode signs a request with the credentials of the nodes, and reports whether there are any.
-func (s *Server) signAsNode(req *protocol.Command) bool {
+func (s *Server) signAsNode(req *codec.Command) bool {
 	node := s.broker.Config().Node()
 	if node.AccessKey == "" {
 		return false
@@ -65,9 +66,9 @@ func (s *Server) topicElsewhere(ctx context.Context, c *client, topic string, r 
 	if len(r.brokers) == 0 || r.brokers[0].addr == "" {
 		return nil
 	}
-	var t protocol.TopicConfigAndMapping
-	header := protocol.GetTopicConfigHeader{Topic: topic}
-	if s.query(ctx, c, r.brokers[0].addr, protocol.RequestGetTopicConfig, header, &t) != nil {
+	var t codec.TopicConfigAndMapping
+	header := codec.GetTopicConfigHeader{Topic: topic}
+	if s.query(ctx, c, r.brokers[0].addr, codec.RequestGetTopicConfig, header, &t) != nil {
 		return nil
 	}
 	return &t.TopicConfig
@@ -119,8 +120,8 @@ func (s *Server) groupAt(
 	}
 	fetch := func(ctx context.Context, old *protocol.SubscriptionGroupConfig) (*protocol.SubscriptionGroupConfig, error) {
 		var g protocol.SubscriptionGroupConfig
-		header := protocol.GroupHeader{Group: name}
-		if err := s.query(ctx, c, b.addr, protocol.RequestGetSubscriptionGroupConfig, header, &g); err != nil {
+		header := codec.GroupHeader{Group: name}
+		if err := s.query(ctx, c, b.addr, codec.RequestGetSubscriptionGroupConfig, header, &g); err != nil {
 			return old, silence(err)
 		}
 		return &g, nil

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
-	"rmq/remoting/protocol"
 )
 
 // nodes has the addresses at which the nodes of each broker serve clients of RocketMQ 5. A client that gets all of them
@@ -85,9 +85,9 @@ func (s *Server) addresses(ctx context.Context, c *client, b *brokerQueues) (all
 
 // portOf asks a node for its gRPC port. It returns old if the node does not answer.
 func (s *Server) portOf(ctx context.Context, c *client, addr string, old int) (int, error) {
-	var table protocol.KVTable
-	header := protocol.RuntimeInfoHeader{ReplicationOnly: true}
-	if err := s.query(ctx, c, addr, protocol.RequestGetBrokerRuntimeInfo, header, &table); err != nil {
+	var table codec.KVTable
+	header := codec.RuntimeInfoHeader{ReplicationOnly: true}
+	if err := s.query(ctx, c, addr, codec.RequestGetBrokerRuntimeInfo, header, &table); err != nil {
 		return old, silence(err)
 	}
 	port, _ := strconv.Atoi(table.Table["grpcServerPort"]) // 0 for a node of an earlier version

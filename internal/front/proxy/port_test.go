@@ -24,6 +24,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -207,13 +208,13 @@ func TestClientsAreListed(t *testing.T) {
 	u.ctx = metadata.AppendToOutgoingContext(u.ctx, "rpc-remote-address", claimed, "proxy_protocol_addr", claimed, "x-forwarded-for", claimed)
 	u.announce(u.ctx, producerOf("t"))
 	u.send(note("t", "1", "a"))
-	ask := protocol.NewRequest(protocol.RequestGetProducerConnectionList)
+	ask := codec.NewRequest(codec.RequestGetProducerConnectionList)
 	ask.Add("producerGroup", "t")
 	var seen protocol.ProducerConnection
-	require.NoError(t, protocol.DecodeBody(u.remoting(r, ask).Body, &seen))
+	require.NoError(t, codec.DecodeBody(u.remoting(r, ask).Body, &seen))
 	require.Len(t, seen.ConnectionSet, 1)
 	c := seen.ConnectionSet[0]
-	require.Equal(t, []any{"p1", protocol.Java, "V5_2_1"}, []any{c.ClientID, c.Language, protocol.VersionName(c.Version)})
+	require.Equal(t, []any{"p1", protocol.Java, "V5_2_1"}, []any{c.ClientID, c.Language, codec.VersionName(c.Version)})
 	require.Contains(t, c.ClientAddr, "127.0.0.1:")
 	require.Contains(t, r.user(t, "c1").all("g", "t", 1, nil)[0].SystemProperties.BornHost, "127.0.0.1:")
 

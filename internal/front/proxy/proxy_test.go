@@ -24,6 +24,7 @@ import (
 	"rmq/internal/broker"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -260,7 +261,7 @@ func TestSigned(t *testing.T) {
 	signed := func(name, secret string) *user { return r.user(t, name).signed(name, secret) }
 	signed("admin", "secret-1").send(note("t", "1", "a"))
 	require.NoError(t, r.b.Users.Change(func(t *acl.Table) (*acl.Table, error) {
-		return t.CreateUser(protocol.UserInfo{Username: "guest", Password: "secret-2"})
+		return t.CreateUser(codec.UserInfo{Username: "guest", Password: "secret-2"})
 	}))
 	for _, c := range []struct {
 		u    *user

@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"strings"
 
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // receipt identifies one delivery of a message, in Apache's form. A consumer sends it back with each request about the
@@ -105,9 +105,9 @@ func parseReceipt(text string) (*receipt, bool) {
 }
 
 // ack builds the request that ends the message for a group.
-func (r *receipt) ack(group, topic string, deadLetter bool) *protocol.Command {
-	req := protocol.NewRequest(protocol.RequestAckMessage)
-	protocol.EncodeExt(req, protocol.AckMessageHeader{
+func (r *receipt) ack(group, topic string, deadLetter bool) *codec.Command {
+	req := codec.NewRequest(codec.RequestAckMessage)
+	codec.EncodeExt(req, codec.AckMessageHeader{
 		ConsumerGroup: group,
 		Topic:         topic,
 		QueueID:       r.queue,
@@ -122,9 +122,9 @@ func (r *receipt) ack(group, topic string, deadLetter bool) *protocol.Command {
 
 // change builds the request that makes the message visible again after millis. With suspend, the delivery does not
 // count.
-func (r *receipt) change(group, topic string, millis int64, suspend bool) *protocol.Command {
-	req := protocol.NewRequest(protocol.RequestChangeMessageInvisibleTime)
-	protocol.EncodeExt(req, protocol.ChangeInvisibleTimeHeader{
+func (r *receipt) change(group, topic string, millis int64, suspend bool) *codec.Command {
+	req := codec.NewRequest(codec.RequestChangeMessageInvisibleTime)
+	codec.EncodeExt(req, codec.ChangeInvisibleTimeHeader{
 		ConsumerGroup: group,
 		Topic:         topic,
 		QueueID:       r.queue,

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"rmq/internal/base/run"
+	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -69,8 +70,8 @@ func (s *Server) ReceiveMessage(
 }
 
 // pop sends a receive to the leader of its broker.
-func (s *Server) pop(ctx context.Context, r *receiving) (*protocol.Command, *v2.Status) {
-	ask := func(addr string) (*protocol.Command, error) {
+func (s *Server) pop(ctx context.Context, r *receiving) (*codec.Command, *v2.Status) {
+	ask := func(addr string) (*codec.Command, error) {
 		return r.fetch(ctx, addr)
 	}
 	return s.atLeader(ctx, r.c, r.topic, r.broker, true, ask)
@@ -87,7 +88,7 @@ func (s *Server) popAround(
 	ctx context.Context,
 	r *receiving,
 	push bool,
-) (*receiving, *protocol.Command, *v2.Status) {
+) (*receiving, *codec.Command, *v2.Status) {
 	var others []*receiving
 	if !push {
 		others = s.elsewhere(ctx, r)
@@ -146,7 +147,7 @@ func (s *Server) elsewhere(ctx context.Context, r *receiving) (all []*receiving)
 }
 
 // look pops the messages that r's broker has now. It waits up to most for the answer, and at least answerTime/2.
-func (r *receiving) look(ctx context.Context, most time.Duration) (*protocol.Command, error) {
+func (r *receiving) look(ctx context.Context, most time.Duration) (*codec.Command, error) {
 	ctx, cancel := context.WithTimeout(ctx, max(most, answerTime/2))
 	defer cancel()
 	r.setPollTime(0)
@@ -208,7 +209,7 @@ type receiving struct {
 	broker    string
 	addr      string    // the node that got the last request
 	end       time.Time // of the wait for a message, for the whole receive
-	header    protocol.PopMessageHeader
+	header    codec.PopMessageHeader
 	lite      bool // the messages come from the client's lite topics
 }
 
@@ -247,7 +248,7 @@ func (s *Server) receiving(
 	poll := pollingTime(ctx, req, settings)
 	r.end = time.Now().Add(poll)
 
-	r.header = protocol.PopMessageHeader{
+	r.header = codec.PopMessageHeader{
 		ConsumerGroup:  r.group,
 		Topic:          r.topic,
 		QueueID:        -1,

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	v2 "rmq/internal/wire/v2"
 	"rmq/message"
@@ -57,9 +58,9 @@ func (r *role) subscriptions() []protocol.SubscriptionData {
 func (r *role) consumeType() string {
 	switch r.settings.GetClientType() {
 	case v2.ClientType_SIMPLE_CONSUMER, v2.ClientType_LITE_SIMPLE_CONSUMER:
-		return protocol.ConsumeActively
+		return codec.ConsumeActively
 	default:
-		return protocol.ConsumePassively
+		return codec.ConsumePassively
 	}
 }
 
@@ -145,21 +146,21 @@ func (c *client) begins(ctx context.Context, namespace, topic string) {
 }
 
 // heartbeat builds the request that registers the client with a broker. It returns nil if there is nothing to register.
-func (c *client) heartbeat() *protocol.Command {
+func (c *client) heartbeat() *codec.Command {
 	r := c.current()
-	data := protocol.HeartbeatData{ClientID: c.id}
+	data := codec.HeartbeatData{ClientID: c.id}
 	// Each topic counts as a producer group, so the check of a transaction goes to the producers of its topic.
 	for _, topic := range r.produces {
-		data.ProducerDataSet = append(data.ProducerDataSet, protocol.ProducerData{GroupName: topic})
+		data.ProducerDataSet = append(data.ProducerDataSet, codec.ProducerData{GroupName: topic})
 	}
 
-	member := protocol.ConsumerData{
+	member := codec.ConsumerData{
 		ConsumeType:      r.consumeType(),
-		MessageModel:     protocol.Clustering,
-		ConsumeFromWhere: protocol.ConsumeFromLastOffset,
+		MessageModel:     codec.Clustering,
+		ConsumeFromWhere: codec.ConsumeFromLastOffset,
 	}
 	if isLite(r.settings.GetClientType()) {
-		member.MessageModel = protocol.LiteSelective
+		member.MessageModel = codec.LiteSelective
 	}
 	switch {
 	case r.joined != "":
@@ -171,15 +172,15 @@ func (c *client) heartbeat() *protocol.Command {
 		member.SubscriptionDataSet = r.subscriptions()
 	}
 	if member.GroupName != "" {
-		data.ConsumerDataSet = []protocol.ConsumerData{member}
+		data.ConsumerDataSet = []codec.ConsumerData{member}
 	}
 
 	if data.ProducerDataSet == nil && data.ConsumerDataSet == nil {
 		return nil
 	}
-	req := protocol.NewRequest(protocol.RequestHeartBeat)
-	req.Add(protocol.ExtProtocol, protocol.ClientGRPC)
-	req.Body = protocol.EncodeBody(data)
+	req := codec.NewRequest(codec.RequestHeartBeat)
+	req.Add(codec.ExtProtocol, codec.ClientGRPC)
+	req.Body = codec.EncodeBody(data)
 	return req
 }
 

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
 	"rmq/remoting/protocol"
 )
@@ -221,8 +222,8 @@ func (s *Server) routeData(ctx context.Context, c *client, topic string) (*proto
 	first := int(s.routes.server.Load())
 	for i := range servers {
 		at := (first + i) % len(servers)
-		req := protocol.NewRequest(protocol.RequestGetRouteInfoByTopic)
-		protocol.EncodeExt(req, protocol.GetRouteInfoHeader{
+		req := codec.NewRequest(codec.RequestGetRouteInfoByTopic)
+		codec.EncodeExt(req, codec.GetRouteInfoHeader{
 			Topic:                  topic,
 			AcceptStandardJSONOnly: &yes,
 			FollowsLeader:          &yes,
@@ -244,7 +245,7 @@ func (s *Server) routeData(ctx context.Context, c *client, topic string) (*proto
 			return nil, err
 		}
 		var data protocol.TopicRouteData
-		return &data, protocol.DecodeBody(resp.Body, &data)
+		return &data, codec.DecodeBody(resp.Body, &data)
 	}
 	return nil, err
 }

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	quotas "rmq/internal/server/quota"
+	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -319,8 +320,8 @@ func (s *Server) sendOne(
 		return entry
 	}
 
-	var h protocol.SendResponse
-	if err := protocol.ParseSendResponse(resp, &h); err != nil {
+	var h codec.SendResponse
+	if err := codec.ParseSendResponse(resp, &h); err != nil {
 		entry.Status = statusOf(nil, err)
 		return entry
 	}
@@ -341,15 +342,15 @@ func (s *Server) sendOne(
 }
 
 // sendRequests keeps the memory of headers, which is as large as a usual body.
-var sendRequests = sync.Pool{New: func() any { return new(protocol.Command) }}
+var sendRequests = sync.Pool{New: func() any { return new(codec.Command) }}
 
-func recycle(send *protocol.Command) {
+func recycle(send *codec.Command) {
 	send.Reset()
 	sendRequests.Put(send)
 }
 
 // sendRequest converts a message to a remoting request, which the caller may recycle.
-func sendRequest(topic string, queue int32, m *v2.Message) *protocol.Command {
+func sendRequest(topic string, queue int32, m *v2.Message) *codec.Command {
 	p := m.SystemProperties
 	var flags message.SysFlag
 	const usualBytes = 256 // stays on the stack
@@ -408,20 +409,20 @@ func sendRequest(topic string, queue int32, m *v2.Message) *protocol.Command {
 	}
 
 	// The header of this request names each field by a letter.
-	req := sendRequests.Get().(*protocol.Command)
-	req.Code = int32(protocol.RequestSendMessageV2) // the client signs it with its language and version
-	req.Add("a", topic)                             // producerGroup
-	req.Add("b", topic)                             // topic
-	req.Add("c", template)                          // defaultTopic
-	req.AddInt("d", firstQueues)                    // defaultTopicQueueNums
-	req.AddInt("e", int64(queue))                   // queueId
-	req.AddInt("f", int64(flags))                   // sysFlag
-	req.AddInt("g", born.UnixMilli())               // bornTimestamp
-	req.AddInt("h", 0)                              // flag
-	req.AddBytes("i", props)                        // properties
-	req.AddInt("j", 0)                              // reconsumeTimes
-	req.AddBool("k", false)                         // unitMode
-	req.AddBool("m", false)                         // batch
+	req := sendRequests.Get().(*codec.Command)
+	req.Code = int32(codec.RequestSendMessageV2) // the client signs it with its language and version
+	req.Add("a", topic)                          // producerGroup
+	req.Add("b", topic)                          // topic
+	req.Add("c", template)                       // defaultTopic
+	req.AddInt("d", firstQueues)                 // defaultTopicQueueNums
+	req.AddInt("e", int64(queue))                // queueId
+	req.AddInt("f", int64(flags))                // sysFlag
+	req.AddInt("g", born.UnixMilli())            // bornTimestamp
+	req.AddInt("h", 0)                           // flag
+	req.AddBytes("i", props)                     // properties
+	req.AddInt("j", 0)                           // reconsumeTimes
+	req.AddBool("k", false)                      // unitMode
+	req.AddBool("m", false)                      // batch
 	req.Body = m.Body
 	return req
 }

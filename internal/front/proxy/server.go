@@ -20,6 +20,7 @@ import (
 	"rmq/internal/base/memory"
 	"rmq/internal/base/run"
 	"rmq/internal/broker"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	v2 "rmq/internal/wire/v2"
 	"rmq/remoting/protocol"
@@ -159,7 +160,7 @@ func newServer(ctx context.Context, b *broker.Broker, l net.Listener, log *slog.
 		TLS:     encrypted,
 		Logger:  log,
 		// The quotas bound the sends of a client, and make them wait. Its link must not reject what they have admitted.
-		MaxUnsentBytes: s.limits.reading.Limit() + s.limits.unpacked.Limit() + protocol.MaxFrameBytes,
+		MaxUnsentBytes: s.limits.reading.Limit() + s.limits.unpacked.Limit() + codec.MaxFrameBytes,
 	})
 	if err != nil {
 		return nil, err
@@ -172,7 +173,7 @@ func newServer(ctx context.Context, b *broker.Broker, l net.Listener, log *slog.
 		grpc.ConnectionTimeout(handshakeTime),
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
-		grpc.ForceServerCodecV2(codec{}),
+		grpc.ForceServerCodecV2(protoCodec{}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{
 			Time:    deadTime,
 			Timeout: deadTime,

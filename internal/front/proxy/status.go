@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	v2 "rmq/internal/wire/v2"
 	"rmq/remoting/protocol"
@@ -47,7 +48,7 @@ var outcomes = map[protocol.ResponseCode]v2.Code{
 }
 
 // statusOf converts the outcome of a remoting request.
-func statusOf(resp *protocol.Command, err error) *v2.Status {
+func statusOf(resp *codec.Command, err error) *v2.Status {
 	switch {
 	case errors.Is(err, remoting.ErrTimeout), errors.Is(err, context.DeadlineExceeded):
 		return statusf(v2.Code_PROXY_TIMEOUT, "the broker has not responded in time: %v", err)

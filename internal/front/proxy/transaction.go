@@ -6,9 +6,9 @@ import (
 	"encoding/base64"
 	"strings"
 
+	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
 	"rmq/message"
-	"rmq/remoting/protocol"
 )
 
 // EndTransaction implements v2.MessagingServiceServer.
@@ -49,8 +49,8 @@ func (s *Server) endTransaction(ctx context.Context, req *v2.EndTransactionReque
 	}
 
 	topic := c.topicName(ctx, req.GetTopic(), routeAge)
-	end := protocol.NewRequest(protocol.RequestEndTransaction)
-	protocol.EncodeExt(end, protocol.EndTransactionHeader{
+	end := codec.NewRequest(codec.RequestEndTransaction)
+	codec.EncodeExt(end, codec.EndTransactionHeader{
 		Topic:                topic,
 		ProducerGroup:        topic,
 		TranStateTableOffset: h.offset,
@@ -66,12 +66,12 @@ func (s *Server) endTransaction(ctx context.Context, req *v2.EndTransactionReque
 }
 
 // recover forwards a broker's check of a transaction to the client. Without an answer the broker checks again.
-func (c *client) recover(req *protocol.Command) {
-	var h protocol.CheckTransactionStateHeader
+func (c *client) recover(req *codec.Command) {
+	var h codec.CheckTransactionStateHeader
 	var m message.Record
 	// The message will wait in the client's queue, and the connection reuses its buffer.
 	req = req.Clone()
-	if protocol.DecodeExt(req, &h) != nil || message.ParseRecord(req.Body, &m) != nil {
+	if codec.DecodeExt(req, &h) != nil || message.ParseRecord(req.Body, &m) != nil {
 		return
 	}
 	if real := m.Properties.Get(message.PropRealTopic); len(real) > 0 {
@@ -101,9 +101,9 @@ func (c *client) recover(req *protocol.Command) {
 }
 
 // notAsked reports a check that the broker must not count. To any other broker this is an unknown outcome.
-func (c *client) notAsked(topic string, check *protocol.CheckTransactionStateHeader) {
-	req := protocol.NewRequest(protocol.RequestEndTransaction)
-	protocol.EncodeExt(req, protocol.EndTransactionHeader{
+func (c *client) notAsked(topic string, check *codec.CheckTransactionStateHeader) {
+	req := codec.NewRequest(codec.RequestEndTransaction)
+	codec.EncodeExt(req, codec.EndTransactionHeader{
 		Topic:                topic,
 		ProducerGroup:        topic,
 		TranStateTableOffset: check.TranStateTableOffset,
@@ -111,7 +111,7 @@ func (c *client) notAsked(topic string, check *protocol.CheckTransactionStateHea
 		FromTransactionCheck: true,
 		MsgID:                check.MsgID,
 	})
-	req.Add(protocol.ExtNotAsked, "true")
+	req.Add(codec.ExtNotAsked, "true")
 	c.s.group.TryGo("not asked", func(ctx context.Context) error {
 		c.s.callLeader(ctx, c, topic, check.BrokerName, true, req) // after an error the check counts
 		return nil
@@ -129,8 +129,8 @@ func (s *Server) RecallMessage(
 	}
 
 	topic := c.topicName(ctx, req.GetTopic(), routeAge)
-	recall := protocol.NewRequest(protocol.RequestRecallMessage)
-	protocol.EncodeExt(recall, protocol.RecallMessageHeader{
+	recall := codec.NewRequest(codec.RequestRecallMessage)
+	codec.EncodeExt(recall, codec.RecallMessageHeader{
 		Group:  topic,
 		Topic:  topic,
 		Handle: req.GetRecallHandle(),

@@ -10,6 +10,7 @@ import (
 	"rmq/client"
 	"rmq/internal/front/overview"
 	"rmq/internal/server/health"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -28,7 +29,7 @@ func Absent(ctx context.Context, a *client.Admin, cluster string) ([]string, err
 	servers := a.NameServers()
 	reports := make([]health.Report, len(servers))
 	_ = overview.Each(ctx, len(servers), func(ctx context.Context, i int) error { // the others may remember it
-		resp, err := a.Invoke(ctx, servers[i], protocol.RequestGetHealth, nil, nil)
+		resp, err := codec.Invoke(ctx, a, servers[i], codec.RequestGetHealth, nil, nil)
 		if err != nil {
 			return err
 		}

@@ -13,16 +13,16 @@ import (
 
 	"rmq/client"
 	"rmq/internal/front/overview"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/fingerprint"
-	"rmq/remoting/protocol"
 )
 
 // Comparison joins the tables of the masters.
 type Comparison struct {
 	// Users has the users of any master, by name. Where masters differ, it has the version that may do more.
-	Users []protocol.UserInfo
+	Users []codec.UserInfo
 	// ACLs has the policy entries of any master, by subject.
-	ACLs        []protocol.ACLInfo
+	ACLs        []codec.ACLInfo
 	Differences []Difference
 	Unreached   []error // each names a master that is not compared
 	// ACLErr is set if a master has listed its users and not its policies, as Apache's does while it only authenticates.
@@ -39,7 +39,7 @@ type Difference struct {
 type master struct {
 	addr   string
 	users  map[string]fingerprint.User
-	acls   map[string][]protocol.PolicyInfo // by user
+	acls   map[string][]codec.PolicyInfo // by user
 	aclErr error
 }
 
@@ -72,12 +72,12 @@ func Read(ctx context.Context, a *client.Admin, addrs []string) (*Comparison, er
 
 func read(ctx context.Context, a *client.Admin, addr string) (*master, error) {
 	var users []fingerprint.User
-	if err := overview.Ask(ctx, a, addr, protocol.RequestAuthListUser, &fingerprint.Header{Wanted: true}, nil, &users); err != nil {
+	if err := overview.Ask(ctx, a, addr, codec.RequestAuthListUser, &fingerprint.Header{Wanted: true}, nil, &users); err != nil {
 		return nil, err
 	}
-	var acls []protocol.ACLInfo
-	m := &master{addr: addr, users: map[string]fingerprint.User{}, acls: map[string][]protocol.PolicyInfo{}}
-	m.aclErr = overview.Ask(ctx, a, addr, protocol.RequestAuthListACL, &protocol.ListACLsHeader{}, nil, &acls)
+	var acls []codec.ACLInfo
+	m := &master{addr: addr, users: map[string]fingerprint.User{}, acls: map[string][]codec.PolicyInfo{}}
+	m.aclErr = overview.Ask(ctx, a, addr, codec.RequestAuthListACL, &codec.ListACLsHeader{}, nil, &acls)
 	for _, u := range users {
 		m.users[u.Username] = u
 	}
@@ -99,7 +99,7 @@ func compare(masters []*master) *Comparison {
 	for _, name := range slices.Sorted(maps.Keys(at)) {
 		first := at[name][0]
 		user := first.users[name].UserInfo
-		var policies []protocol.PolicyInfo
+		var policies []codec.PolicyInfo
 		for _, m := range masters {
 			u, exists := m.users[name]
 			if !exists {
@@ -109,17 +109,17 @@ func compare(masters []*master) *Comparison {
 			if parts := differingParts(name, first, m); len(parts) > 0 {
 				c.differ(name, "differs between %s and %s: %s", first.addr, m.addr, strings.Join(parts, ", "))
 			}
-			if u.UserType == protocol.UserSuper {
+			if u.UserType == codec.UserSuper {
 				user.UserType = u.UserType
 			}
-			if u.UserStatus == protocol.UserEnabled {
+			if u.UserStatus == codec.UserEnabled {
 				user.UserStatus = u.UserStatus
 			}
 			policies, _ = union(policies, m.acls[name])
 		}
 		c.Users = append(c.Users, user)
 		if len(policies) > 0 {
-			c.ACLs = append(c.ACLs, protocol.ACLInfo{Subject: "User:" + name, Policies: policies})
+			c.ACLs = append(c.ACLs, codec.ACLInfo{Subject: "User:" + name, Policies: policies})
 		}
 	}
 	return c
@@ -150,18 +150,18 @@ func differingParts(name string, a, b *master) (parts []string) {
 }
 
 // union returns the entries of a, and those of b that it lacks. It changes neither.
-func union(a, b []protocol.PolicyInfo) (all []protocol.PolicyInfo, grew bool) {
+func union(a, b []codec.PolicyInfo) (all []codec.PolicyInfo, grew bool) {
 	all = slices.Clone(a)
 	for _, p := range b {
-		i := slices.IndexFunc(all, func(q protocol.PolicyInfo) bool { return q.PolicyType == p.PolicyType })
+		i := slices.IndexFunc(all, func(q codec.PolicyInfo) bool { return q.PolicyType == p.PolicyType })
 		if i < 0 {
 			i = len(all)
-			all = append(all, protocol.PolicyInfo{PolicyType: p.PolicyType})
+			all = append(all, codec.PolicyInfo{PolicyType: p.PolicyType})
 		}
 		known := slices.Clip(all[i].Entries)
 		all[i].Entries = known
 		for _, e := range p.Entries {
-			same := func(k protocol.PolicyEntryInfo) bool { return k.Resource == e.Resource && reflect.DeepEqual(k, e) }
+			same := func(k codec.PolicyEntryInfo) bool { return k.Resource == e.Resource && reflect.DeepEqual(k, e) }
 			if !slices.ContainsFunc(known, same) {
 				all[i].Entries = append(all[i].Entries, e)
 				grew = true

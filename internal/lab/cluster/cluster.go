@@ -11,8 +11,8 @@ import (
 
 	"rmq/internal/base/host"
 	"rmq/internal/lab/wan"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
-	"rmq/remoting/protocol"
 	"rmq/replication"
 	"rmq/replication/modes"
 )
@@ -104,14 +104,14 @@ func (c *Cluster) Launch(ctx context.Context) error {
 			}
 		}
 		// The name servers come first and must answer before a broker starts.
-		code := protocol.RequestGetBrokerClusterInfo
+		code := codec.RequestGetBrokerClusterInfo
 		if n.Store != "" {
 			if c.Spec.Mode().HasMembers() {
 				// Each member waits for the others, so all must be launched first.
 				continue
 			}
 			// A slave looks its master up at the name server, so the master must be up before the slave starts.
-			code = protocol.RequestGetBrokerRuntimeInfo
+			code = codec.RequestGetBrokerRuntimeInfo
 		}
 		if err := c.awaitAnswer(ctx, n, code); err != nil {
 			return err
@@ -121,12 +121,12 @@ func (c *Cluster) Launch(ctx context.Context) error {
 }
 
 // awaitAnswer returns when a node responds to a request, on whichever machine it runs.
-func (c *Cluster) awaitAnswer(ctx context.Context, n *Node, code protocol.RequestCode) error {
+func (c *Cluster) awaitAnswer(ctx context.Context, n *Node, code codec.RequestCode) error {
 	if !n.elsewhere {
 		return awaitAnswer(ctx, n.Process, n.Addr, code)
 	}
 	return c.watch().Await(ctx, n.program+" at "+n.Addr, func() (bool, string) {
-		err := Ask(ctx, c.client, n.Addr, protocol.NewRequest(code), nil)
+		err := Ask(ctx, c.client, n.Addr, codec.NewRequest(code), nil)
 		return err == nil, fmt.Sprint(err)
 	})
 }

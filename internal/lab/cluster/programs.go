@@ -14,6 +14,7 @@ import (
 	"rmq/internal/base/host"
 	"rmq/internal/base/run"
 	"rmq/internal/lab/builds"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication/modes"
@@ -121,7 +122,7 @@ func rebooted(dir, id, path string, args []string) (string, []string, error) {
 
 // Serve starts one of our programs as a server and returns once it answers a request at addr.
 func (p Programs) Serve(
-	ctx context.Context, dir, addr string, code protocol.RequestCode, name string, args ...string,
+	ctx context.Context, dir, addr string, code codec.RequestCode, name string, args ...string,
 ) (*Process, error) {
 	process, err := p.launch(ctx, dir, name, nil, args...)
 	if err != nil {
@@ -146,7 +147,7 @@ func (p Programs) Admin(ctx context.Context, args ...string) (string, error) {
 }
 
 // awaitAnswer returns when a request to addr is answered, or the process has ended.
-func awaitAnswer(ctx context.Context, p *Process, addr string, code protocol.RequestCode) error {
+func awaitAnswer(ctx context.Context, p *Process, addr string, code codec.RequestCode) error {
 	client, err := remoting.NewClient(ctx, remoting.ClientOptions{Name: "cluster-await", DialTimeout: time.Second})
 	if err != nil {
 		return err
@@ -155,20 +156,20 @@ func awaitAnswer(ctx context.Context, p *Process, addr string, code protocol.Req
 	return p.Await(ctx, openTimeout, func() error {
 		try, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		_, err := client.Call(try, addr, protocol.NewRequest(code))
+		_, err := client.Call(try, addr, codec.NewRequest(code))
 		return err
 	})
 }
 
 // Request returns a request with a header, a struct of package protocol.
-func Request(code protocol.RequestCode, header any) *protocol.Command {
-	req := protocol.NewRequest(code)
-	protocol.EncodeExt(req, header)
+func Request(code codec.RequestCode, header any) *codec.Command {
+	req := codec.NewRequest(code)
+	codec.EncodeExt(req, header)
 	return req
 }
 
 // Call calls addr, and makes an error of any response but success.
-func Call(ctx context.Context, client *remoting.Client, addr string, req *protocol.Command) (*protocol.Command, error) {
+func Call(ctx context.Context, client *remoting.Client, addr string, req *codec.Command) (*codec.Command, error) {
 	resp, err := client.Call(ctx, addr, req)
 	if err != nil {
 		return nil, err
@@ -177,23 +178,23 @@ func Call(ctx context.Context, client *remoting.Client, addr string, req *protoc
 }
 
 // Ask calls addr, within ten seconds, and decodes the body of the answer into body, if it is not nil.
-func Ask(ctx context.Context, client *remoting.Client, addr string, req *protocol.Command, body any) error {
+func Ask(ctx context.Context, client *remoting.Client, addr string, req *codec.Command, body any) error {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	resp, err := Call(ctx, client, addr, req)
 	if err == nil && body != nil {
-		err = protocol.DecodeBody(resp.Body, body)
+		err = codec.DecodeBody(resp.Body, body)
 	}
 	if err != nil {
-		return fmt.Errorf("%v at %s: %w", protocol.RequestCode(req.Code), addr, err)
+		return fmt.Errorf("%v at %s: %w", codec.RequestCode(req.Code), addr, err)
 	}
 	return nil
 }
 
 // RuntimeInfo fetches the state of a broker.
 func RuntimeInfo(ctx context.Context, client *remoting.Client, addr string) (map[string]string, error) {
-	var table protocol.KVTable
-	req := protocol.NewRequest(protocol.RequestGetBrokerRuntimeInfo)
+	var table codec.KVTable
+	req := codec.NewRequest(codec.RequestGetBrokerRuntimeInfo)
 	if err := Ask(ctx, client, addr, req, &table); err != nil {
 		return nil, err
 	}
@@ -214,10 +215,10 @@ func LogSpan(ctx context.Context, client *remoting.Client, addr string) (first, 
 
 // Pull fetches messages of a queue from a broker. The answer is detached; the caller judges its code.
 func Pull(
-	ctx context.Context, conn *remoting.Conn, patience time.Duration, head *protocol.PullHeader,
-) (*protocol.Command, error) {
+	ctx context.Context, conn *remoting.Conn, patience time.Duration, head *codec.PullHeader,
+) (*codec.Command, error) {
 	type answer struct {
-		resp *protocol.Command
+		resp *codec.Command
 		err  error
 	}
 	// Done must not block, even if this function has returned because ctx ended.
@@ -225,7 +226,7 @@ func Pull(
 	err := conn.Start(&remoting.Call{
 		Timeout: patience,
 		Build: func(dst []byte, opaque int32) []byte {
-			return protocol.AppendPullRequest(dst, protocol.RequestPullMessage, opaque, protocol.JSON, head)
+			return codec.AppendPullRequest(dst, codec.RequestPullMessage, opaque, protocol.JSON, head)
 		},
 		Done: func(c *remoting.Call) {
 			if c.Err != nil {

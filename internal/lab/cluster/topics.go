@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"rmq/internal/lab/repeat"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -33,7 +34,7 @@ func (t Topics) Make(ctx context.Context, addr, attributes string) error {
 	// Requests that wait together share one save of the broker's topic table.
 	const together = 64
 	return repeat.Each(ctx, "topics", together, len(t.Names), func(ctx context.Context, i int) error {
-		req := Request(protocol.RequestUpdateAndCreateTopic, protocol.CreateTopicHeader{
+		req := Request(codec.RequestUpdateAndCreateTopic, codec.CreateTopicHeader{
 			Topic:           t.Names[i],
 			DefaultTopic:    "TBW102",
 			ReadQueueNums:   int32(t.Queues),
@@ -53,14 +54,14 @@ func (t Topics) Make(ctx context.Context, addr, attributes string) error {
 func (t Topics) makeLists(ctx context.Context, addr string) error {
 	const together = 20_000
 	for some := range slices.Chunk(t.Names, together) {
-		var list protocol.TopicConfigList
+		var list codec.TopicConfigList
 		for _, topic := range some {
 			config := protocol.NewTopicConfig(topic, int32(t.Queues))
 			list.TopicConfigList = append(list.TopicConfigList, config)
 		}
 
-		req := protocol.NewRequest(protocol.RequestUpdateAndCreateTopicList)
-		req.Body = protocol.EncodeBody(list)
+		req := codec.NewRequest(codec.RequestUpdateAndCreateTopicList)
+		req.Body = codec.EncodeBody(list)
 		if _, err := Call(ctx, t.Client, addr, req); err != nil {
 			return fmt.Errorf("make topics at %s: %w", addr, err)
 		}
@@ -110,11 +111,11 @@ func (t Topics) Ends(ctx context.Context, addr string) (ends []int64, err error)
 
 // QueueEnd is the offset after the last message of a queue.
 func QueueEnd(ctx context.Context, client *remoting.Client, addr, topic string, queue int32) (int64, error) {
-	req := Request(protocol.RequestGetMaxOffset, protocol.QueueHeader{Topic: topic, QueueID: queue})
+	req := Request(codec.RequestGetMaxOffset, codec.QueueHeader{Topic: topic, QueueID: queue})
 	resp, err := Call(ctx, client, addr, req)
-	var h protocol.OffsetResponse
+	var h codec.OffsetResponse
 	if err == nil {
-		err = protocol.DecodeExt(resp, &h)
+		err = codec.DecodeExt(resp, &h)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("end of %s/%d at %s: %w", topic, queue, addr, err)

@@ -8,6 +8,7 @@ import (
 
 	"rmq/internal/lab/repeat"
 	"rmq/internal/server/witness"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -63,7 +64,7 @@ func (w Watch[N]) InSync(ctx context.Context) (ok bool, why string) {
 	}
 	if w.NameServer != "" {
 		var info protocol.ClusterInfo
-		req := protocol.NewRequest(protocol.RequestGetBrokerClusterInfo)
+		req := codec.NewRequest(codec.RequestGetBrokerClusterInfo)
 		if err := Ask(ctx, w.Client, w.NameServer, req, &info); err != nil {
 			return false, err.Error()
 		}

@@ -15,6 +15,7 @@ import (
 	"rmq/engine/storetool"
 	"rmq/internal/broker"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -40,7 +41,7 @@ func TestConvertOurs(t *testing.T) {
 	user := struct {
 		Name string `ext:"username"`
 	}{"alice"}
-	resp, err := s.c.Admin().Invoke(t.Context(), s.addr, protocol.RequestAuthCreateUser, &user,
+	resp, err := codec.Invoke(t.Context(), s.c.Admin(), s.addr, codec.RequestAuthCreateUser, &user,
 		[]byte(`{"username":"alice","password":"12345678","userType":"Normal"}`))
 	require.NoError(t, err)
 	require.NoError(t, resp.Err())
@@ -63,13 +64,13 @@ func TestConvertOurs(t *testing.T) {
 
 			s := connect(t, ns, g.Leader(t).Addr())
 			require.Equal(t, []string{"new"}, s.await("Dropped", 1))
-			require.NoError(t, s.call(protocol.RequestAuthGetUser, &user).Err())
+			require.NoError(t, s.call(codec.RequestAuthGetUser, &user).Err())
 			lite := struct {
 				Parent string `ext:"parentTopic"`
 				Name   string `ext:"liteTopic"`
 			}{"Chats", "session"}
 			labtest.Eventually(t, patience, "the lite topic", func() bool {
-				return s.call(protocol.RequestGetLiteTopicInfo, &lite).Err() == nil
+				return s.call(codec.RequestGetLiteTopicInfo, &lite).Err() == nil
 			})
 		})
 	}
@@ -106,7 +107,7 @@ func TestSlaveOfTakenOverStore(t *testing.T) {
 	slave.Start(t)
 	s := connect(t, ns, master.Addr())
 	labtest.Eventually(t, patience, "the progress at the slave", func() bool {
-		resp, err := s.c.Admin().Invoke(t.Context(), slave.Addr(), protocol.RequestGetAllDelayOffset, nil, nil)
+		resp, err := codec.Invoke(t.Context(), s.c.Admin(), slave.Addr(), codec.RequestGetAllDelayOffset, nil, nil)
 		return err == nil && strings.Contains(string(resp.Body), `"1": 1`)
 	})
 }

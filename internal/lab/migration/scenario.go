@@ -12,6 +12,7 @@ import (
 
 	"rmq/client"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -134,9 +135,9 @@ func (s *session) await(topic string, n int) (bodies []string) {
 	return bodies
 }
 
-func (s *session) call(code protocol.RequestCode, header any) *protocol.Command {
+func (s *session) call(code codec.RequestCode, header any) *codec.Command {
 	s.t.Helper()
-	resp, err := s.c.Admin().Invoke(s.t.Context(), s.addr, code, header, nil)
+	resp, err := codec.Invoke(s.t.Context(), s.c.Admin(), s.addr, code, header, nil)
 	require.NoError(s.t, err)
 	return resp
 }
@@ -151,12 +152,12 @@ type popped struct {
 // popNow pops up to n messages. The topic Steps is read in order.
 func (s *session) popNow(topic string, n int, invisible time.Duration) (all []popped) {
 	s.t.Helper()
-	resp := s.call(protocol.RequestPopMessage, &protocol.PopMessageHeader{
+	resp := s.call(codec.RequestPopMessage, &codec.PopMessageHeader{
 		ConsumerGroup: "Workers", Topic: topic, QueueID: -1, MaxMsgNums: int32(n), InvisibleTime: invisible.Milliseconds(),
 		BornTime: time.Now().UnixMilli(), Order: topic == "Steps", ExpressionType: "TAG", Expression: "*",
 	})
-	var h protocol.PopMessageResponse
-	if resp.Err() != nil || protocol.DecodeExt(resp, &h) != nil {
+	var h codec.PopMessageResponse
+	if resp.Err() != nil || codec.DecodeExt(resp, &h) != nil {
 		return nil
 	}
 	msgs, err := client.DecodeMessages(resp.Body, "broker-a")
@@ -184,8 +185,8 @@ func (s *session) pop(topic string, n int, invisible time.Duration) (all []poppe
 
 func (s *session) ack(m popped) {
 	s.t.Helper()
-	h := &protocol.AckMessageHeader{ConsumerGroup: "Workers", Topic: m.from, ExtraInfo: m.receipt, Offset: m.QueueOffset}
-	require.NoError(s.t, s.call(protocol.RequestAckMessage, h).Err())
+	h := &codec.AckMessageHeader{ConsumerGroup: "Workers", Topic: m.from, ExtraInfo: m.receipt, Offset: m.QueueOffset}
+	require.NoError(s.t, s.call(codec.RequestAckMessage, h).Err())
 }
 
 // Write plays the scenario at the master of broker-a, which has [Keys]. Nothing that it leaves is due within an hour.
@@ -265,7 +266,7 @@ func (s *session) writePops(p *client.Producer) []string {
 	s.sendAll(p, "Jobs", "acknowledged", "in flight", "given back")
 	first := s.pop("Jobs", 3, time.Hour)
 	s.ack(first[0])
-	require.NoError(s.t, s.call(protocol.RequestChangeMessageInvisibleTime, &protocol.ChangeInvisibleTimeHeader{
+	require.NoError(s.t, s.call(codec.RequestChangeMessageInvisibleTime, &codec.ChangeInvisibleTimeHeader{
 		ConsumerGroup: "Workers", Topic: "Jobs", ExtraInfo: first[2].receipt, Offset: first[2].QueueOffset,
 		InvisibleTime: (2 * time.Hour).Milliseconds(),
 	}).Err())

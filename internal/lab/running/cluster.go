@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"rmq/internal/lab/cluster"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -31,7 +32,7 @@ func Find(ctx context.Context, client *remoting.Client, target, name string) (Cl
 	var errs []error
 	for ns := range strings.SplitSeq(target, "+") {
 		var info protocol.ClusterInfo
-		req := protocol.NewRequest(protocol.RequestGetBrokerClusterInfo)
+		req := codec.NewRequest(codec.RequestGetBrokerClusterInfo)
 		err := cluster.Ask(ctx, client, strings.TrimSpace(ns), req, &info)
 		if err == nil {
 			return choose(info, target, name)
@@ -99,7 +100,7 @@ func Config(ctx context.Context, client *remoting.Client, addr string) (map[stri
 	ctx, cancel := context.WithTimeout(ctx, configTimeout)
 	defer cancel()
 	keys := map[string]string{}
-	resp, err := cluster.Call(ctx, client, addr, protocol.NewRequest(protocol.RequestGetBrokerConfig))
+	resp, err := cluster.Call(ctx, client, addr, codec.NewRequest(codec.RequestGetBrokerConfig))
 	if err != nil {
 		return keys, err
 	}

@@ -19,6 +19,7 @@ import (
 
 	"rmq/internal/base/host"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -100,7 +101,7 @@ func up(ts *testscript.TestScript, _ bool, args []string) {
 	}
 }
 
-func call(ts *testscript.TestScript, port string, req *protocol.Command) *protocol.Command {
+func call(ts *testscript.TestScript, port string, req *codec.Command) *codec.Command {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	cl, err := remoting.NewClient(ctx, remoting.ClientOptions{})
@@ -113,7 +114,7 @@ func call(ts *testscript.TestScript, port string, req *protocol.Command) *protoc
 
 // send PORT TOPIC BODY stores a message.
 func send(ts *testscript.TestScript, _ bool, args []string) {
-	req := protocol.NewRequest(protocol.RequestSendMessageV2)
+	req := codec.NewRequest(codec.RequestSendMessageV2)
 	for key, value := range map[string]string{"a": "PG", "b": args[1], "c": "TBW102", "d": "4", "e": "0", "f": "0", "g": "1", "h": "0"} {
 		req.Add(key, value)
 	}
@@ -126,7 +127,7 @@ func send(ts *testscript.TestScript, _ bool, args []string) {
 func ask(ts *testscript.TestScript, _ bool, args []string) {
 	code, err := strconv.Atoi(args[1])
 	ts.Check(err)
-	req := protocol.NewRequest(protocol.RequestCode(code))
+	req := codec.NewRequest(codec.RequestCode(code))
 	for i, a := range args[2:] {
 		if a == "--" {
 			req.Body = []byte(args[2+i+1])

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"rmq/internal/lab/memnet"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -44,7 +45,7 @@ func NewClient(host *memnet.Host, handler remoting.Handler) *Client {
 func (c *Client) Close() { _ = c.conn.Close() } // its servers may be gone
 
 // Call sends a request to a node.
-func (c *Client) Call(m Node, req *protocol.Command) (*protocol.Command, error) {
+func (c *Client) Call(m Node, req *codec.Command) (*codec.Command, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), callTime)
 	defer cancel()
 	conn, err := c.conn.Conn(ctx, m.ClientAddr())
@@ -55,8 +56,8 @@ func (c *Client) Call(m Node, req *protocol.Command) (*protocol.Command, error) 
 }
 
 // Request builds a request from pairs of header fields.
-func Request(code protocol.RequestCode, fields ...string) *protocol.Command {
-	req := protocol.NewRequest(code)
+func Request(code codec.RequestCode, fields ...string) *codec.Command {
+	req := codec.NewRequest(code)
 	for i := 0; i < len(fields); i += 2 {
 		req.Add(fields[i], fields[i+1])
 	}
@@ -64,12 +65,12 @@ func Request(code protocol.RequestCode, fields ...string) *protocol.Command {
 }
 
 // SendRequest is a message as a stock client sends it.
-func SendRequest(topic string, queue int, body string, flag message.SysFlag, props []string) *protocol.Command {
+func SendRequest(topic string, queue int, body string, flag message.SysFlag, props []string) *codec.Command {
 	var p message.Properties
 	for i := 0; i < len(props); i += 2 {
 		p = message.AppendProperty(p, props[i], props[i+1])
 	}
-	req := Request(protocol.RequestSendMessageV2, "a", "PG", "b", topic, "c", "TBW102", "d", "4", "e", strconv.Itoa(queue),
+	req := Request(codec.RequestSendMessageV2, "a", "PG", "b", topic, "c", "TBW102", "d", "4", "e", strconv.Itoa(queue),
 		"f", strconv.Itoa(int(flag)), "g", strconv.FormatInt(time.Now().UnixMilli(), 10), "h", "0", "i", string(p),
 		"j", "0", "k", "false", "m", "false")
 	req.Body = []byte(body)
@@ -82,8 +83,8 @@ var ErrCorrupt = errors.New("a record is corrupt")
 // Pull reads messages of a queue from an offset on, and returns where to go on: if that is another offset and no message came, the
 // consumer has been moved there.
 func (c *Client) Pull(m Node, group, topic string, queue int, offset int64) (all []message.Record, next int64, err error) {
-	flag := protocol.PullSubscription
-	resp, err := c.Call(m, Request(protocol.RequestPullMessage, "consumerGroup", group, "topic", topic, "queueId", strconv.Itoa(queue),
+	flag := codec.PullSubscription
+	resp, err := c.Call(m, Request(codec.RequestPullMessage, "consumerGroup", group, "topic", topic, "queueId", strconv.Itoa(queue),
 		"queueOffset", strconv.FormatInt(offset, 10), "maxMsgNums", "32", "sysFlag", strconv.Itoa(flag), "commitOffset", "0",
 		"suspendTimeoutMillis", "0", "subscription", "*", "subVersion", "0"))
 	if err != nil {
@@ -92,8 +93,8 @@ func (c *Client) Pull(m Node, group, topic string, queue int, offset int64) (all
 	if resp.Code == int32(protocol.ResponseTopicNotExist) {
 		return nil, offset, nil
 	}
-	var h protocol.PullResponse
-	if err := protocol.ParsePullResponse(resp, &h); err != nil {
+	var h codec.PullResponse
+	if err := codec.ParsePullResponse(resp, &h); err != nil {
 		return nil, offset, err
 	}
 	switch protocol.ResponseCode(resp.Code) {

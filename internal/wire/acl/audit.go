@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -28,8 +29,8 @@ func (s *Session) Audit(
 	log *slog.Logger,
 	right *Right,
 	from netip.AddrPort,
-	req *protocol.Command,
-) func(resp *protocol.Command) {
+	req *codec.Command,
+) func(resp *codec.Command) {
 	if right.who != aUser {
 		return nil
 	}
@@ -39,7 +40,7 @@ func (s *Session) Audit(
 	}
 
 	args := []any{
-		"request", protocol.RequestCode(req.Code).String(),
+		"request", codec.RequestCode(req.Code).String(),
 		"user", short(cmp.Or(s.User(), "none")),
 		"peer", from,
 	}
@@ -59,7 +60,7 @@ func (s *Session) Audit(
 		args = append(args, describeBody(req, needs)...)
 	}
 
-	return func(resp *protocol.Command) {
+	return func(resp *codec.Command) {
 		if resp != nil {
 			args = append(args, "answer", protocol.ResponseCode(resp.Code).String())
 			if len(resp.Remark) > 0 {
@@ -76,19 +77,19 @@ func short(text string) string {
 }
 
 // describeBody summarises the body of a request as key-value pairs for the log, without secrets.
-func describeBody(req *protocol.Command, needs []Need) []any {
+func describeBody(req *codec.Command, needs []Need) []any {
 	var all []string
-	switch protocol.RequestCode(req.Code) {
-	case protocol.RequestAuthCreateUser, protocol.RequestAuthUpdateUser:
+	switch codec.RequestCode(req.Code) {
+	case codec.RequestAuthCreateUser, codec.RequestAuthUpdateUser:
 		u, _ := userOf(req, "") // a body that cannot be read changes nothing
 		return []any{
 			"userType", short(u.UserType),
 			"userStatus", short(u.UserStatus),
 			"newPassword", u.Password != "",
 		}
-	case protocol.RequestAuthCreateACL, protocol.RequestAuthUpdateACL:
-		var a protocol.ACLInfo
-		_ = protocol.DecodeBody(req.Body, &a) // as above
+	case codec.RequestAuthCreateACL, codec.RequestAuthUpdateACL:
+		var a codec.ACLInfo
+		_ = codec.DecodeBody(req.Body, &a) // as above
 		for _, p := range a.Policies {
 			for _, e := range p.Entries {
 				text := e.Decision + " " + strings.Join(e.Actions, ",") + " " + e.Resource

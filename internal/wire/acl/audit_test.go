@@ -8,15 +8,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Proves that a change is still audited when its needs were found before, as Check finds them for a normal user.
 func TestAuditUsesCachedNeeds(t *testing.T) {
-	right := From(func(needs []Need, _ *protocol.Command) ([]Need, error) {
+	right := From(func(needs []Need, _ *codec.Command) ([]Need, error) {
 		return append(needs, topic([]byte("orders"), Delete)), nil
 	})
-	req := &protocol.Command{Body: []byte("{}")}
+	req := &codec.Command{Body: []byte("{}")}
 	var s Session
 	_, err := s.find(&right, req)
 	require.NoError(t, err)

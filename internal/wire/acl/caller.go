@@ -3,7 +3,7 @@ package acl
 import (
 	"net/netip"
 
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Caller is the sender of a request that [Guard.Check] let pass. It decides about the topics that are found only while the
@@ -16,7 +16,7 @@ type Caller struct {
 }
 
 // Caller returns the sender of req. from and claimed are as in [Session].
-func (g *Guard) Caller(req *protocol.Command, from, claimed netip.Addr) Caller {
+func (g *Guard) Caller(req *codec.Command, from, claimed netip.Addr) Caller {
 	r := g.rules.Load()
 	if r.unlimited(req) {
 		return Caller{}

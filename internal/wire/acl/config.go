@@ -10,7 +10,7 @@ import (
 
 	"rmq/internal/base/config"
 	"rmq/internal/server/sharedkey"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // AccessConfig has the keys of access control (org.apache.rocketmq.auth.config.AuthConfig). Brokers and name servers
@@ -95,26 +95,26 @@ func (c *AccessConfig) CheckStart(old *AccessConfig, t *Table) error {
 }
 
 // firstUser decodes FirstUser as an enabled super user. The name is empty if the key is not set.
-func (c *AccessConfig) firstUser() (u protocol.UserInfo, err error) {
+func (c *AccessConfig) firstUser() (u codec.UserInfo, err error) {
 	if c.FirstUser != "" {
 		err = json.Unmarshal([]byte(c.FirstUser), &u)
 	}
-	u.UserType = protocol.UserSuper
-	u.UserStatus = protocol.UserEnabled
+	u.UserType = codec.UserSuper
+	u.UserStatus = codec.UserEnabled
 	return u, err
 }
 
 // codes reads request codes, as numbers or by their names.
-func codes(list string) ([]protocol.RequestCode, error) {
-	var all []protocol.RequestCode
+func codes(list string) ([]codec.RequestCode, error) {
+	var all []codec.RequestCode
 	for text := range strings.SplitSeq(list, ",") {
 		text = strings.TrimSpace(text)
 		if text == "" {
 			continue
 		}
 		n, err := strconv.Atoi(text)
-		known := protocol.RequestCodes()
-		i := slices.IndexFunc(known, func(c protocol.RequestCode) bool {
+		known := codec.RequestCodes()
+		i := slices.IndexFunc(known, func(c codec.RequestCode) bool {
 			byNumber := err == nil && int(c) == n
 			return byNumber || c.String() == text
 		})

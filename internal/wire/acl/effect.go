@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // usedActions are the actions that requests need on each type of resource.
@@ -88,7 +88,7 @@ func (u *user) leavesOpen(e *entry) bool {
 
 // checkEffect returns a note for each entry of a, which t already has, that can match nothing at s. That is an error only if the
 // user would keep a right which a was meant to take, or if no part of a denial has an effect.
-func (t *Table) checkEffect(a protocol.ACLInfo, s *Server) (notes []string, err error) {
+func (t *Table) checkEffect(a codec.ACLInfo, s *Server) (notes []string, err error) {
 	u, err := t.subject(a.Subject)
 	if err != nil {
 		return nil, err
@@ -127,7 +127,7 @@ type Server struct {
 }
 
 // Answer is like the function [Answer], and also rejects the restrictions that would have no effect on this server.
-func (s Server) Answer(req *protocol.Command, users Users) (*protocol.Command, error) {
+func (s Server) Answer(req *codec.Command, users Users) (*codec.Command, error) {
 	return answer(req, users, &s)
 }
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // heldUsers is a table in memory, at a broker whose node secret has the name and password of its administrator.
@@ -24,13 +24,13 @@ func (u *heldUsers) Change(f func(*Table) (*Table, error)) error {
 	return err
 }
 
-func (u *heldUsers) ask(code protocol.RequestCode, body any, fields ...string) error {
-	req := protocol.NewRequest(code)
+func (u *heldUsers) ask(code codec.RequestCode, body any, fields ...string) error {
+	req := codec.NewRequest(code)
 	for i := 0; i < len(fields); i += 2 {
 		req.Add(fields[i], fields[i+1])
 	}
 	if body != nil {
-		req.Body = protocol.EncodeBody(body)
+		req.Body = codec.EncodeBody(body)
 	}
 	server := Server{Cluster: "c", Nodes: &NodeConfig{NodeCredentials: `{"accessKey":"admin","secretKey":"p"}`}}
 	resp, err := server.Answer(req, u)
@@ -41,15 +41,15 @@ func (u *heldUsers) ask(code protocol.RequestCode, body any, fields ...string) e
 }
 
 // storedUsers returns the users admin and a. The latter has these entries from an earlier release.
-func storedUsers(t *testing.T, entries ...protocol.PolicyEntryInfo) *heldUsers {
-	d := document{FormatVersion: tableFormat, Users: []protocol.UserInfo{
-		{Username: "admin", Password: "p", UserType: protocol.UserSuper},
+func storedUsers(t *testing.T, entries ...codec.PolicyEntryInfo) *heldUsers {
+	d := document{FormatVersion: tableFormat, Users: []codec.UserInfo{
+		{Username: "admin", Password: "p", UserType: codec.UserSuper},
 		{Username: "a", Password: "p"},
 	}}
 	if len(entries) > 0 {
 		d.ACLs = append(d.ACLs, policies("a", "", entries...))
 	}
-	table, err := ParseTable(protocol.EncodeBody(d))
+	table, err := ParseTable(codec.EncodeBody(d))
 	require.NoError(t, err)
 	return &heldUsers{table}
 }
@@ -67,8 +67,8 @@ func TestPoliciesThatMatchNothing(t *testing.T) {
 		{"Cluster:*", "Delete", "use Update"},
 		{"Cluster:other", "All", "Cluster:*"},
 	} {
-		put := func(u *heldUsers, e ...protocol.PolicyEntryInfo) error {
-			return u.ask(protocol.RequestAuthCreateACL, policies("a", "", e...), "subject", "User:a")
+		put := func(u *heldUsers, e ...codec.PolicyEntryInfo) error {
+			return u.ask(codec.RequestAuthCreateACL, policies("a", "", e...), "subject", "User:a")
 		}
 		e := entryOf(c.resource, c.actions, "Deny")
 		require.ErrorContains(t, put(storedUsers(t), e), c.fix)
@@ -77,7 +77,7 @@ func TestPoliciesThatMatchNothing(t *testing.T) {
 
 		u := storedUsers(t, e)
 		require.NoError(t, put(u, entryOf("Cluster:c", "Get", "Allow")))
-		require.NoError(t, u.ask(protocol.RequestAuthDeleteACL, nil, "subject", "User:a", "resource", c.resource))
+		require.NoError(t, u.ask(codec.RequestAuthDeleteACL, nil, "subject", "User:a", "resource", c.resource))
 		require.Len(t, u.table.users["a"].policies[custom], 1)
 	}
 }
@@ -92,12 +92,12 @@ func TestDenialThatLeavesRight(t *testing.T) {
 		"Topic:x,Cluster:C":                    true,
 		"Topic:x,Topic: t":                     true,
 	} {
-		var entries []protocol.PolicyEntryInfo
+		var entries []codec.PolicyEntryInfo
 		for resource := range strings.SplitSeq(list, ",") {
 			entries = append(entries, entryOf(resource, "Sub", "Deny"))
 		}
 		u := storedUsers(t, entryOf("*", "All", "Allow"))
-		err := u.ask(protocol.RequestAuthCreateACL, policies("a", "", entries...), "subject", "User:a")
+		err := u.ask(codec.RequestAuthCreateACL, policies("a", "", entries...), "subject", "User:a")
 		require.Equal(t, rejected, err != nil, "%s: %v", list, err)
 	}
 }
@@ -105,11 +105,11 @@ func TestDenialThatLeavesRight(t *testing.T) {
 // Proves that nothing pretends to restrict a super user, or a user with the access key of the node secret.
 func TestUserNamedAsNode(t *testing.T) {
 	u := storedUsers(t)
-	for _, change := range []protocol.UserInfo{{Password: "new"}, {UserType: "Normal"}, {UserStatus: "disable"}} {
-		require.ErrorContains(t, u.ask(protocol.RequestAuthUpdateUser, change, "username", "admin"), "node secret")
+	for _, change := range []codec.UserInfo{{Password: "new"}, {UserType: "Normal"}, {UserStatus: "disable"}} {
+		require.ErrorContains(t, u.ask(codec.RequestAuthUpdateUser, change, "username", "admin"), "node secret")
 	}
-	require.ErrorContains(t, u.ask(protocol.RequestAuthDeleteUser, nil, "username", "admin"), "node secret")
-	require.NoError(t, u.ask(protocol.RequestAuthUpdateUser, protocol.UserInfo{Password: "p"}, "username", "admin"))
+	require.ErrorContains(t, u.ask(codec.RequestAuthDeleteUser, nil, "username", "admin"), "node secret")
+	require.NoError(t, u.ask(codec.RequestAuthUpdateUser, codec.UserInfo{Password: "p"}, "username", "admin"))
 	_, err := u.table.PutACL(policies("admin", "", entryOf("Topic:t", "All", "Deny")))
 	require.ErrorContains(t, err, "super user")
 }
@@ -122,7 +122,7 @@ func TestRevocationsOfApacheTools(t *testing.T) {
 		return u.table.users["a"].allows(Need{kind, []byte(name), action}, netip.IPv6Loopback())
 	}
 	update := func(fields ...string) {
-		require.NoError(t, u.ask(protocol.RequestUpdateAndCreateACLConfig, nil, append(fields, "accessKey", "a")...))
+		require.NoError(t, u.ask(codec.RequestUpdateAndCreateACLConfig, nil, append(fields, "accessKey", "a")...))
 	}
 	update("defaultTopicPerm", "PUB", "topicPerms", "t=SUB,u=PUB|SUB", "defaultGroupPerm", "PUB|SUB", "groupPerms", "g=SUB,h=PUB")
 	update("topicPerms", "u=SUB")
@@ -131,7 +131,7 @@ func TestRevocationsOfApacheTools(t *testing.T) {
 	require.True(t, may(TopicResource, "t", Pub), "the default stays")
 	require.False(t, may(GroupResource, "h", Sub), "the list of groups stays")
 
-	require.NoError(t, u.ask(protocol.RequestAuthDeleteACL, nil, "subject", "User:a", "resource", "Topic:u,Group:*"))
+	require.NoError(t, u.ask(codec.RequestAuthDeleteACL, nil, "subject", "User:a", "resource", "Topic:u,Group:*"))
 	require.False(t, may(TopicResource, "u", Sub))
 	require.False(t, may(TopicResource, "u", Pub), "a default Deny stays")
 	require.False(t, may(GroupResource, "other", Sub))

@@ -6,11 +6,12 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
 // Explain is the right of CHECK_ACL. Users need no policy to check their own rights.
-var Explain = From(func(needs []Need, req *protocol.Command) ([]Need, error) {
+var Explain = From(func(needs []Need, req *codec.Command) ([]Need, error) {
 	if name := req.GetString("username"); name != "" && name == req.GetString(fieldAccessKey) {
 		return needs, nil
 	}
@@ -18,13 +19,13 @@ var Explain = From(func(needs []Need, req *protocol.Command) ([]Need, error) {
 })
 
 // Explain answers CHECK_ACL by the rules in force.
-func (g *Guard) Explain(req *protocol.Command) *protocol.Command {
+func (g *Guard) Explain(req *codec.Command) *codec.Command {
 	q, err := parseQuestion(req)
 	if err != nil {
-		return protocol.NewResponse(req, protocol.ResponseInvalidParameter, err.Error())
+		return codec.NewResponse(req, protocol.ResponseInvalidParameter, err.Error())
 	}
-	resp := protocol.NewResponse(req, protocol.ResponseSuccess, "")
-	resp.Body = protocol.EncodeBody(g.Rules().explain(q))
+	resp := codec.NewResponse(req, protocol.ResponseSuccess, "")
+	resp.Body = codec.EncodeBody(g.Rules().explain(q))
 	return resp
 }
 
@@ -35,9 +36,9 @@ type question struct {
 	from netip.Addr
 }
 
-func parseQuestion(req *protocol.Command) (q question, err error) {
-	var h protocol.CheckACLHeader
-	if err := protocol.DecodeExt(req, &h); err != nil {
+func parseQuestion(req *codec.Command) (q question, err error) {
+	var h codec.CheckACLHeader
+	if err := codec.DecodeExt(req, &h); err != nil {
 		return q, err
 	}
 	q = question{user: h.Username, from: Hidden}
@@ -67,9 +68,9 @@ func parseQuestion(req *protocol.Command) (q question, err error) {
 }
 
 // explain decides as for a request, and adds the reason. r may be nil.
-func (r *Rules) explain(q question) protocol.ACLVerdict {
+func (r *Rules) explain(q question) codec.ACLVerdict {
 	c := r.Caller(q.user, q.from, netip.Addr{})
-	v := protocol.ACLVerdict{Allowed: c.check(q.need) == nil}
+	v := codec.ACLVerdict{Allowed: c.check(q.need) == nil}
 	switch {
 	case r == nil:
 		v.Reason = "authenticationEnabled is false"
@@ -93,7 +94,7 @@ func (r *Rules) explain(q question) protocol.ACLVerdict {
 }
 
 // explain adds the policy that decides to v.
-func (u *user) explain(q question, v *protocol.ACLVerdict) {
+func (u *user) explain(q question, v *codec.ACLVerdict) {
 	n := q.need
 	switch d := u.decide(n, q.from); {
 	case d.by != nil:

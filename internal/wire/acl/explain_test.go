@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Proves that CHECK_ACL names the policy or the other reason that decides.
@@ -28,10 +28,10 @@ func TestExplain(t *testing.T) {
 		{"admin", "Topic:t", "Pub", "", true, "super user"},
 		{"nobody", "Topic:u", "Pub", "", false, "no such user"},
 	} {
-		req := protocol.NewRequest(protocol.RequestCheckACL)
-		protocol.EncodeExt(req, protocol.CheckACLHeader{Username: c.user, Resource: c.resource, Action: c.action, SourceIP: c.from})
-		var v protocol.ACLVerdict
-		require.NoError(t, protocol.DecodeBody(g.Explain(req).Body, &v))
+		req := codec.NewRequest(codec.RequestCheckACL)
+		codec.EncodeExt(req, codec.CheckACLHeader{Username: c.user, Resource: c.resource, Action: c.action, SourceIP: c.from})
+		var v codec.ACLVerdict
+		require.NoError(t, codec.DecodeBody(g.Explain(req).Body, &v))
 		require.Equal(t, c.allowed, v.Allowed, c)
 		require.Contains(t, v.Reason, c.reason)
 	}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"rmq/internal/server/sharedkey"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Rules select the checks, and hold the table of users.
@@ -20,9 +20,9 @@ type Rules struct {
 	// Nodes are the credentials of brokers and name servers; nil: there are none.
 	Nodes *sharedkey.Ring
 	// Unsigned are the request codes that need no signature.
-	Unsigned []protocol.RequestCode
+	Unsigned []codec.RequestCode
 	// Unchecked are the request codes that every user may send.
-	Unchecked []protocol.RequestCode
+	Unchecked []codec.RequestCode
 	Table     *Table
 }
 
@@ -68,7 +68,7 @@ type Session struct {
 }
 
 // find returns the needs of the request that was checked last. It caches them, because check and audit both use them.
-func (s *Session) find(right *Right, req *protocol.Command) (needs []Need, err error) {
+func (s *Session) find(right *Right, req *codec.Command) (needs []Need, err error) {
 	if s.found {
 		return s.needs, nil
 	}
@@ -113,7 +113,7 @@ var (
 )
 
 // Check returns nil if a request may be answered. message is set if it sends or pulls messages.
-func (g *Guard) Check(s *Session, right *Right, req *protocol.Command, message bool) *Refusal {
+func (g *Guard) Check(s *Session, right *Right, req *codec.Command, message bool) *Refusal {
 	r := g.rules.Load()
 	s.checked = r
 	s.proven = false
@@ -152,7 +152,7 @@ func (g *Guard) Check(s *Session, right *Right, req *protocol.Command, message b
 			Remark: "access denied: only a super user may change users and policies",
 			Why:    "user " + s.key + " is not a super user",
 		}
-	case !r.Authorize, s.who.super, slices.Contains(r.Unchecked, protocol.RequestCode(req.Code)):
+	case !r.Authorize, s.who.super, slices.Contains(r.Unchecked, codec.RequestCode(req.Code)):
 		return nil
 	}
 
@@ -167,7 +167,7 @@ func (g *Guard) Check(s *Session, right *Right, req *protocol.Command, message b
 }
 
 // Sender returns the user or node that sent a request which [Guard.Check] let pass, or "" if it was not authenticated.
-func (g *Guard) Sender(req *protocol.Command) string {
+func (g *Guard) Sender(req *codec.Command) string {
 	if r := g.rules.Load(); r == nil || r.unsigned(req) {
 		return ""
 	}
@@ -185,31 +185,31 @@ func (g *Guard) Grants(sender string, from netip.Addr, name []byte, oneOf Action
 }
 
 // Unlimited reports whether [Guard.Allowed] lets a request pass whatever it is about.
-func (g *Guard) Unlimited(req *protocol.Command) bool {
+func (g *Guard) Unlimited(req *codec.Command) bool {
 	return g.rules.Load().unlimited(req)
 }
 
 // Super reports whether the sender of a request that [Guard.Check] let pass may do everything. If nothing is checked,
 // all senders may.
-func (g *Guard) Super(req *protocol.Command) bool {
+func (g *Guard) Super(req *codec.Command) bool {
 	return g.rules.Load().super(req)
 }
 
 // unlimited implements [Guard.Unlimited]. r may be nil.
-func (r *Rules) unlimited(req *protocol.Command) bool {
+func (r *Rules) unlimited(req *codec.Command) bool {
 	if r == nil || !r.Authorize || r.unsigned(req) {
 		return true
 	}
-	return slices.Contains(r.Unchecked, protocol.RequestCode(req.Code)) || r.super(req)
+	return slices.Contains(r.Unchecked, codec.RequestCode(req.Code)) || r.super(req)
 }
 
 // unsigned reports whether a request needs no signature. Check then ignores one that it has.
-func (r *Rules) unsigned(req *protocol.Command) bool {
-	return len(r.Unsigned) > 0 && slices.Contains(r.Unsigned, protocol.RequestCode(req.Code))
+func (r *Rules) unsigned(req *codec.Command) bool {
+	return len(r.Unsigned) > 0 && slices.Contains(r.Unsigned, codec.RequestCode(req.Code))
 }
 
 // super implements [Guard.Super]. r may be nil.
-func (r *Rules) super(req *protocol.Command) bool {
+func (r *Rules) super(req *codec.Command) bool {
 	if r == nil {
 		return true
 	}
@@ -296,7 +296,7 @@ func (s *Session) grant(n Need) string {
 }
 
 // identify authenticates the sender of a request and caches it in s. message is set for a send or a pull.
-func (s *Session) identify(r *Rules, req *protocol.Command, message bool) *Refusal {
+func (s *Session) identify(r *Rules, req *codec.Command, message bool) *Refusal {
 	key, _ := req.Get(fieldAccessKey)
 	if len(key) == 0 {
 		return unsigned

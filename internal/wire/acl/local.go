@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"rmq/internal/base/config"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Hidden replaces the address of a peer that may have come through a forwarder, such as NAT or a port mapping. The client
@@ -50,7 +50,7 @@ func ParseNetworks(texts []string) ([]netip.Prefix, error) {
 
 // Check returns nil if a request that needs right may come from this address. Everybody may send queries, and the
 // requests of producers and consumers.
-func (a *AnonymousAdmins) Check(right *Right, req *protocol.Command, from netip.Addr) *Refusal {
+func (a *AnonymousAdmins) Check(right *Right, req *codec.Command, from netip.Addr) *Refusal {
 	if !from.IsValid() || from.IsLoopback() {
 		return nil
 	}
@@ -63,7 +63,7 @@ func (a *AnonymousAdmins) Check(right *Right, req *protocol.Command, from netip.
 		return &Refusal{
 			Remark: fmt.Sprintf("%s changes something, and with externalAddress any client may have come through a forwarder, "+
 				"so its address gives no rights. Sign the request with the node secret or as a user, "+
-				"or list the addresses that no forwarder has in directClientsFrom", protocol.RequestCode(req.Code)),
+				"or list the addresses that no forwarder has in directClientsFrom", codec.RequestCode(req.Code)),
 			Why: "it changes something, there are no users, externalAddress is set, and directClientsFrom does not name that host",
 		}
 	}
@@ -74,7 +74,7 @@ func (a *AnonymousAdmins) Check(right *Right, req *protocol.Command, from netip.
 			`authenticationEnabled=true, authorizationEnabled=true `+
 			`and initAuthenticationUser={"username":"NAME","password":"PASSWORD"} `+
 			`in the configuration of the server. `+
-			"Or let everybody there do it: anonymousAdminFrom=%s", protocol.RequestCode(req.Code), from, from),
+			"Or let everybody there do it: anonymousAdminFrom=%s", codec.RequestCode(req.Code), from, from),
 		Why: "it changes something, there are no users, and anonymousAdminFrom does not name that host",
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"rmq/auth"
 	"rmq/internal/base/config"
 	"rmq/internal/server/sharedkey"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // NodeConfig has the keys for authentication between brokers and name servers, and for access while there are no users.
@@ -79,7 +79,7 @@ func (c *NodeConfig) node() (n auth.Credentials, err error) {
 // CheckNode returns nil if a request that only nodes send comes from a node, or if no credentials are required. nonce
 // is the connection's answer to GET_NONCE. Apache's nodes do not request one, so an eavesdropper could replay their
 // requests.
-func (c *NodeConfig) CheckNode(req *protocol.Command, nonce string) *Refusal {
+func (c *NodeConfig) CheckNode(req *codec.Command, nonce string) *Refusal {
 	keys, _ := c.Keys() // they were reviewed
 	if !keys.Requires() {
 		return nil
@@ -106,7 +106,7 @@ func (c *NodeConfig) CheckNode(req *protocol.Command, nonce string) *Refusal {
 }
 
 // FromNode reports whether a request is signed with the credentials of the nodes. Without credentials none is.
-func (c *NodeConfig) FromNode(req *protocol.Command) bool {
+func (c *NodeConfig) FromNode(req *codec.Command) bool {
 	keys, _ := c.Keys() // they were reviewed
 	secrets := keys.Secrets(req.GetString(fieldAccessKey))
 	return len(secrets) > 0 && newSigner(secrets...).verify(req)

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/auth"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Proves that a permit has the rights of its user and no password, and none if the signature was not checked.
@@ -21,7 +21,7 @@ func TestPermit(t *testing.T) {
 		var g Guard
 		g.Set(r)
 		s := Session{From: netip.MustParseAddr("192.0.2.1")}
-		req := protocol.NewRequest(protocol.RequestGetPermit)
+		req := codec.NewRequest(codec.RequestGetPermit)
 		NewSigner(auth.Credentials{AccessKey: "ann", SecretKey: "ann-secret"}).Sign(req)
 		require.Nil(t, g.Check(&s, &User, req, false))
 		body, err := s.Permit()
@@ -37,7 +37,7 @@ func TestPermit(t *testing.T) {
 	require.False(t, p.Allows(TopicResource, "a1", Pub))
 	require.False(t, p.Allows(TopicResource, "b", All))
 	require.True(t, permit(&Rules{Table: table}).Allows(TopicResource, "b", All))
-	for _, r := range []*Rules{nil, {Table: table, Unsigned: []protocol.RequestCode{protocol.RequestGetPermit}}} {
+	for _, r := range []*Rules{nil, {Table: table, Unsigned: []codec.RequestCode{codec.RequestGetPermit}}} {
 		require.Empty(t, permit(r).User)
 		require.False(t, permit(r).Allows(TopicResource, "a1", All))
 	}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // PlainAccount is an account of RocketMQ 4.9's access control, in plain_acl.yml and in requests (PlainAccessConfig).
@@ -22,12 +22,12 @@ type PlainAccount struct {
 
 // Convert returns the user and the policies that give a client the same rights as the account. left describes the
 // settings that have no equivalent.
-func (a *PlainAccount) Convert() (u protocol.UserInfo, acl protocol.ACLInfo, left []string) {
-	u = protocol.UserInfo{
+func (a *PlainAccount) Convert() (u codec.UserInfo, acl codec.ACLInfo, left []string) {
+	u = codec.UserInfo{
 		Username:   a.AccessKey,
 		Password:   a.SecretKey,
-		UserType:   protocol.UserNormal,
-		UserStatus: protocol.UserEnabled,
+		UserType:   codec.UserNormal,
+		UserStatus: codec.UserEnabled,
 	}
 	acl.Subject = subjectPrefix + a.AccessKey
 	if a.White != "" {
@@ -36,13 +36,13 @@ func (a *PlainAccount) Convert() (u protocol.UserInfo, acl protocol.ACLInfo, lef
 			a.White, a.AccessKey))
 	}
 	if a.Admin {
-		u.UserType = protocol.UserSuper
+		u.UserType = codec.UserSuper
 		return u, acl, left
 	}
 
 	// A default policy applies if no custom one matches, as the default permissions of 4.9 did.
-	own := protocol.PolicyInfo{PolicyType: protocol.PolicyCustom}
-	others := protocol.PolicyInfo{PolicyType: protocol.PolicyDefault}
+	own := codec.PolicyInfo{PolicyType: codec.PolicyCustom}
+	others := codec.PolicyInfo{PolicyType: codec.PolicyDefault}
 	read := func(resource, perm string) (allowed Actions) {
 		allowed, ok := plainPerm(perm)
 		if !ok {
@@ -78,7 +78,7 @@ func (a *PlainAccount) Convert() (u protocol.UserInfo, acl protocol.ACLInfo, lef
 			// In 4.9 a listed resource gets nothing from the default. Deny the actions that the default would add.
 			more := rest &^ allowed
 			if rest != absent && allowed != 0 && more != 0 {
-				others.Entries = append(others.Entries, protocol.PolicyEntryInfo{
+				others.Entries = append(others.Entries, codec.PolicyEntryInfo{
 					Resource: resource,
 					Actions:  more.Names(),
 					Decision: Deny.String(),
@@ -90,7 +90,7 @@ func (a *PlainAccount) Convert() (u protocol.UserInfo, acl protocol.ACLInfo, lef
 		}
 	}
 
-	for _, p := range []protocol.PolicyInfo{own, others} {
+	for _, p := range []codec.PolicyInfo{own, others} {
 		if len(p.Entries) > 0 {
 			acl.Policies = append(acl.Policies, p)
 		}
@@ -117,15 +117,15 @@ func plainPerm(perm string) (allowed Actions, ok bool) {
 }
 
 // plainEntry returns an entry that allows these actions, or denies all if there are none.
-func plainEntry(resource string, allowed Actions) protocol.PolicyEntryInfo {
+func plainEntry(resource string, allowed Actions) codec.PolicyEntryInfo {
 	if allowed == 0 {
-		return protocol.PolicyEntryInfo{
+		return codec.PolicyEntryInfo{
 			Resource: resource,
 			Actions:  All.Names(),
 			Decision: Deny.String(),
 		}
 	}
-	return protocol.PolicyEntryInfo{
+	return codec.PolicyEntryInfo{
 		Resource: resource,
 		Actions:  allowed.Names(),
 		Decision: Allow.String(),

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"rmq/internal/base/config"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -21,24 +22,24 @@ type Users interface {
 
 // Answer answers the requests about users and policies (AUTH_CREATE_USER to AUTH_LIST_ACL, and those of 4.9 that
 // change accounts). An error means that a change was not stored.
-func Answer(req *protocol.Command, users Users) (*protocol.Command, error) {
+func Answer(req *codec.Command, users Users) (*codec.Command, error) {
 	return answer(req, users, nil)
 }
 
 // answer implements [Answer]. server is nil if it is not known.
-func answer(req *protocol.Command, users Users, server *Server) (*protocol.Command, error) {
-	resp := protocol.NewResponse(req, protocol.ResponseSuccess, "")
-	refuse := func(err error) (*protocol.Command, error) {
-		return protocol.NewResponse(req, protocol.ResponseInvalidParameter, err.Error()), nil
+func answer(req *codec.Command, users Users, server *Server) (*codec.Command, error) {
+	resp := codec.NewResponse(req, protocol.ResponseSuccess, "")
+	refuse := func(err error) (*codec.Command, error) {
+		return codec.NewResponse(req, protocol.ResponseInvalidParameter, err.Error()), nil
 	}
 
 	// Decode all headers, whatever the code: none has a required field, and those that do not apply stay empty.
-	var user protocol.UserHeader
-	var acl protocol.ACLHeader
-	var list protocol.ListACLsHeader
-	var filter protocol.ListUsersHeader
+	var user codec.UserHeader
+	var acl codec.ACLHeader
+	var list codec.ListACLsHeader
+	var filter codec.ListUsersHeader
 	for _, h := range []any{&user, &acl, &list, &filter} {
-		if err := protocol.DecodeExt(req, h); err != nil {
+		if err := codec.DecodeExt(req, h); err != nil {
 			return refuse(err)
 		}
 	}
@@ -47,16 +48,16 @@ func answer(req *protocol.Command, users Users, server *Server) (*protocol.Comma
 	var body any
 	var change func(t *Table) (*Table, error)
 	// A query sets body, and an update sets change. An update runs below, on the table that is current by then.
-	switch code := protocol.RequestCode(req.Code); code {
-	case protocol.RequestAuthGetUser:
+	switch code := codec.RequestCode(req.Code); code {
+	case codec.RequestAuthGetUser:
 		if u, ok := t.User(user.Username); ok {
 			body = &u
 		}
-	case protocol.RequestAuthListUser:
+	case codec.RequestAuthListUser:
 		if all := t.ListUsers(filter.Filter); len(all) > 0 {
 			body = all
 		}
-	case protocol.RequestAuthGetACL:
+	case codec.RequestAuthGetACL:
 		a, ok, err := t.ACL(acl.Subject)
 		if err != nil {
 			return refuse(err)
@@ -64,33 +65,33 @@ func answer(req *protocol.Command, users Users, server *Server) (*protocol.Comma
 		if ok {
 			body = &a
 		}
-	case protocol.RequestAuthListACL:
+	case codec.RequestAuthListACL:
 		all := t.ListACLs(list.SubjectFilter, list.ResourceFilter)
 		if len(all) > 0 {
 			body = all
 		}
-	case protocol.RequestAuthDeleteUser:
+	case codec.RequestAuthDeleteUser:
 		change = func(t *Table) (*Table, error) {
 			return t.DeleteUser(user.Username)
 		}
-	case protocol.RequestAuthDeleteACL:
+	case codec.RequestAuthDeleteACL:
 		change = func(t *Table) (*Table, error) {
 			return t.DeleteACL(acl.Subject, acl.PolicyType, acl.Resource)
 		}
-	case protocol.RequestUpdateAndCreateACLConfig, protocol.RequestDeleteACLConfig:
+	case codec.RequestUpdateAndCreateACLConfig, codec.RequestDeleteACLConfig:
 		var h plainHeader
-		if err := protocol.DecodeExt(req, &h); err != nil {
+		if err := codec.DecodeExt(req, &h); err != nil {
 			return refuse(err)
 		}
 		change = func(t *Table) (*Table, error) {
 			return t.putPlain(&h)
 		}
-		if code == protocol.RequestDeleteACLConfig {
+		if code == codec.RequestDeleteACLConfig {
 			change = func(t *Table) (*Table, error) {
 				return t.DeleteUser(h.AccessKey)
 			}
 		}
-	case protocol.RequestAuthCreateUser, protocol.RequestAuthUpdateUser:
+	case codec.RequestAuthCreateUser, codec.RequestAuthUpdateUser:
 		u, err := userOf(req, user.Username)
 		if err != nil {
 			return refuse(err)
@@ -98,14 +99,14 @@ func answer(req *protocol.Command, users Users, server *Server) (*protocol.Comma
 		change = func(t *Table) (*Table, error) {
 			return t.UpdateUser(u)
 		}
-		if code == protocol.RequestAuthCreateUser {
+		if code == codec.RequestAuthCreateUser {
 			change = func(t *Table) (*Table, error) {
 				return t.CreateUser(u)
 			}
 		}
 	default:
-		var a protocol.ACLInfo
-		if err := protocol.DecodeBody(req.Body, &a); err != nil {
+		var a codec.ACLInfo
+		if err := codec.DecodeBody(req.Body, &a); err != nil {
 			return refuse(err)
 		}
 		a.Subject = acl.Subject
@@ -139,7 +140,7 @@ func answer(req *protocol.Command, users Users, server *Server) (*protocol.Comma
 		return resp, err
 	}
 	if body != nil {
-		resp.Body = protocol.EncodeBody(body)
+		resp.Body = codec.EncodeBody(body)
 	}
 	return resp, nil
 }
@@ -151,8 +152,8 @@ var errLastSuper = errors.New("nothing is changed: without this super user nobod
 	"Make another one first: mqadmin createUser -t Super")
 
 // userOf decodes the user in the body of req, and gives it the name from the header.
-func userOf(req *protocol.Command, name string) (u protocol.UserInfo, err error) {
-	err = protocol.DecodeBody(req.Body, &u)
+func userOf(req *codec.Command, name string) (u codec.UserInfo, err error) {
+	err = codec.DecodeBody(req.Body, &u)
 	u.Username = name
 	return u, err
 }
@@ -172,7 +173,7 @@ var accessKeys = []string{
 
 // CheckConfig returns nil if the sender of a request that [Guard.Check] let pass may make these changes to the
 // configuration. The right to update the cluster is not enough to end access control.
-func (g *Guard) CheckConfig(req *protocol.Command, changes []config.Change) error {
+func (g *Guard) CheckConfig(req *codec.Command, changes []config.Change) error {
 	for _, c := range changes {
 		if slices.Contains(accessKeys, c.Key) && !g.Super(req) {
 			return fmt.Errorf("access denied: only a super user may change %s", c.Key)

@@ -6,18 +6,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/base/config"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Proves that a user who may change the configuration cannot end access control with it.
 func TestOnlySuperUsersChangeAccess(t *testing.T) {
-	table, err := (&Table{}).CreateUser(protocol.UserInfo{Username: "root", Password: "p", UserType: "Super"})
+	table, err := (&Table{}).CreateUser(codec.UserInfo{Username: "root", Password: "p", UserType: "Super"})
 	require.NoError(t, err)
-	table, err = table.CreateUser(protocol.UserInfo{Username: "bob", Password: "p"})
+	table, err = table.CreateUser(codec.UserInfo{Username: "bob", Password: "p"})
 	require.NoError(t, err)
 	var g Guard
-	by := func(name string) *protocol.Command {
-		req := protocol.NewRequest(protocol.RequestUpdateBrokerConfig)
+	by := func(name string) *codec.Command {
+		req := codec.NewRequest(codec.RequestUpdateBrokerConfig)
 		req.Add(fieldAccessKey, name)
 		return req
 	}

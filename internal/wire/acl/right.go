@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Right is the permission that a request requires. The request tables of broker and name server have one for every
@@ -33,7 +33,7 @@ type Need struct {
 }
 
 // finder appends the needs of a request.
-type finder func(needs []Need, req *protocol.Command) ([]Need, error)
+type finder func(needs []Need, req *codec.Command) ([]Need, error)
 
 // Anyone is the right of requests that strangers may send too.
 var Anyone = Right{who: anybody}
@@ -49,7 +49,7 @@ var SuperUser = Right{who: aUser, find: Cluster(Update).find, super: true}
 
 // Cluster is a right to the cluster as a whole.
 func Cluster(oneOf Actions) Right {
-	return From(func(needs []Need, _ *protocol.Command) ([]Need, error) {
+	return From(func(needs []Need, _ *codec.Command) ([]Need, error) {
 		return append(needs, Need{ClusterResource, nil, oneOf}), nil
 	})
 }
@@ -92,7 +92,7 @@ func Every(rights ...Right) Right {
 
 // named is a right to the resource whose name is in an ext field.
 func named(field string, oneOf Actions, need func([]byte, Actions) Need, required bool) Right {
-	return From(func(needs []Need, req *protocol.Command) ([]Need, error) {
+	return From(func(needs []Need, req *codec.Command) ([]Need, error) {
 		name, _ := req.Get(field)
 		if len(name) > 0 {
 			return append(needs, need(name, oneOf)), nil
@@ -116,7 +116,7 @@ func GroupsIfNamed(field, sep string, oneOf Actions) Right {
 
 // listed is a right to each resource in an ext field that lists names, separated by sep.
 func listed(field, sep string, oneOf Actions, need func([]byte, Actions) Need) Right {
-	return From(func(needs []Need, req *protocol.Command) ([]Need, error) {
+	return From(func(needs []Need, req *codec.Command) ([]Need, error) {
 		names, _ := req.Get(field)
 		for name := range bytes.SplitSeq(names, []byte(sep)) {
 			if name = bytes.TrimSpace(name); len(name) > 0 {
@@ -181,7 +181,7 @@ func (r Right) ForUsers() bool {
 
 // Needs appends the rights that a user needs for req, or nothing if the request is not for users. It fails if req does
 // not name its resources.
-func (r Right) Needs(needs []Need, req *protocol.Command) ([]Need, error) {
+func (r Right) Needs(needs []Need, req *codec.Command) ([]Need, error) {
 	for _, find := range r.find {
 		var err error
 		if needs, err = find(needs, req); err != nil {
@@ -199,7 +199,7 @@ func (n Need) Changes() bool {
 
 // Send is the right that a send needs: to publish to its topic. A consumer that gives a message back needs the right
 // to consume in its group instead.
-var Send = From(func(needs []Need, req *protocol.Command) ([]Need, error) {
+var Send = From(func(needs []Need, req *codec.Command) ([]Need, error) {
 	// As in the header's parser, the key has a short and a long form, and the last field with either wins.
 	for i := len(req.Ext) - 1; i >= 0; i-- {
 		f := &req.Ext[i]
@@ -221,7 +221,7 @@ var Pull = Every(Group("consumerGroup", Sub), Topic("topic", Sub))
 
 // PullOrLook is [Pull], except for a tool that reads a queue under the group of tools. It needs no right to that group,
 // nor to a topic in which the messages of all topics wait.
-var PullOrLook = From(func(needs []Need, req *protocol.Command) ([]Need, error) {
+var PullOrLook = From(func(needs []Need, req *codec.Command) ([]Need, error) {
 	needs, err := Pull.Needs(needs, req)
 	if name, _ := req.Get("consumerGroup"); err != nil || string(name) != toolsGroup {
 		return needs, err

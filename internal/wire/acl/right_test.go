@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Proves that resources, actions and decisions are read as Apache's tools write them and written the same way, and that a
@@ -57,27 +57,27 @@ func TestSendRight(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(seed, seed))
 	fields := []string{"a", "b", "topic", "c", "defaultTopic", "topic", "b"}
 	for range 200 {
-		req := protocol.NewRequest(protocol.RequestSendMessage)
+		req := codec.NewRequest(codec.RequestSendMessage)
 		for _, name := range []string{"producerGroup", "defaultTopicQueueNums", "queueId", "sysFlag", "bornTimestamp", "flag"} {
 			req.Add(name, "1")
 		}
 		for i, at := range rnd.Perm(len(fields)) {
 			req.Add(fields[at], string(rune('p'+i)))
 		}
-		var h protocol.SendHeader
-		require.NoError(t, protocol.ParseSendHeader(req, &h))
+		var h codec.SendHeader
+		require.NoError(t, codec.ParseSendHeader(req, &h))
 		needs, err := Send.Needs(nil, req)
 		require.NoError(t, err)
 		require.Equal(t, []Need{{TopicResource, h.Topic, Pub}}, needs)
 	}
-	_, err := Send.Needs(nil, protocol.NewRequest(protocol.RequestSendMessage))
+	_, err := Send.Needs(nil, codec.NewRequest(codec.RequestSendMessage))
 	require.ErrorContains(t, err, "names no topic")
 }
 
 // Proves that the retry topic of a group needs the right to the group, and that what a request does not name is refused or
 // passed over.
 func TestRetryTopicsAndAbsentNames(t *testing.T) {
-	req := protocol.NewRequest(0)
+	req := codec.NewRequest(0)
 	req.Add("topic", "%RETRY%g")
 	for _, c := range []struct {
 		right Right

@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"rmq/auth"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Ext fields that identify the sender of a request (org.apache.rocketmq.acl.common.SessionCredentials).
@@ -52,7 +52,7 @@ func newSigner(secrets ...string) *signer {
 
 // sign returns the signature of a request, in a buffer that the next call overwrites. It covers the values of the ext
 // fields, sorted by key, and the body. It omits the signature field, and the fields for which leave returns true.
-func (s *signer) sign(req *protocol.Command, leave func(key []byte) bool) []byte {
+func (s *signer) sign(req *codec.Command, leave func(key []byte) bool) []byte {
 	s.order = s.order[:0]
 	for i := range req.Ext {
 		key := req.Ext[i].Key
@@ -90,7 +90,7 @@ func (s *signer) sign(req *protocol.Command, leave func(key []byte) bool) []byte
 }
 
 // verify reports whether a request was signed with one of the secrets.
-func (s *signer) verify(req *protocol.Command) bool {
+func (s *signer) verify(req *codec.Command) bool {
 	if s.made(req) {
 		return true
 	}
@@ -98,7 +98,7 @@ func (s *signer) verify(req *protocol.Command) bool {
 }
 
 // made reports whether a request was signed with this signer's own secret.
-func (s *signer) made(req *protocol.Command) bool {
+func (s *signer) made(req *codec.Command) bool {
 	signature, _ := req.Get(fieldSignature)
 	if len(signature) != signatureBytes {
 		return false
@@ -131,7 +131,7 @@ type Signer struct {
 	c       auth.Credentials
 	s       *signer
 	frame   []byte
-	request protocol.Command
+	request codec.Command
 }
 
 // NewSigner returns a Signer for the credentials.
@@ -142,7 +142,7 @@ func NewSigner(c auth.Credentials) *Signer {
 // SignFrame signs the last request in dst, a whole frame that begins at from.
 func (s *Signer) SignFrame(dst []byte, from int) ([]byte, error) {
 	req := &s.request
-	if err := protocol.ParseCommand(dst[from+4:], req); err != nil {
+	if err := codec.ParseCommand(dst[from+4:], req); err != nil {
 		return dst, err
 	}
 
@@ -150,21 +150,21 @@ func (s *Signer) SignFrame(dst []byte, from int) ([]byte, error) {
 	if !slices.ContainsFunc(req.Ext, signs) {
 		n := len(req.Ext)
 		s.add(req)
-		if dst, ok := protocol.InsertExt(dst, from, req.Ext[n:]); ok {
+		if dst, ok := codec.InsertExt(dst, from, req.Ext[n:]); ok {
 			return dst, nil
 		}
 	}
 
 	// Otherwise encode it again, from a copy: req aliases the bytes that it was parsed from.
 	s.frame = append(s.frame[:0], dst[from:]...)
-	if err := protocol.ParseCommand(s.frame[4:], req); err != nil {
+	if err := codec.ParseCommand(s.frame[4:], req); err != nil {
 		return dst, err
 	}
 	s.Sign(req)
-	dst = protocol.AppendCommand(dst[:from], req)
+	dst = codec.AppendCommand(dst[:from], req)
 	if cap(s.frame) > keepFrame {
 		s.frame = nil
-		s.request = protocol.Command{}
+		s.request = codec.Command{}
 	}
 	return dst, nil
 }
@@ -173,13 +173,13 @@ func (s *Signer) SignFrame(dst []byte, from int) ([]byte, error) {
 const keepFrame = 64 << 10
 
 // Sign adds the signature to req, in place of one that it has.
-func (s *Signer) Sign(req *protocol.Command) {
+func (s *Signer) Sign(req *codec.Command) {
 	RemoveSignature(req)
 	s.add(req)
 }
 
 // add appends the fields that identify the sender, and then the signature, which covers them.
-func (s *Signer) add(req *protocol.Command) {
+func (s *Signer) add(req *codec.Command) {
 	req.Add(fieldAccessKey, s.c.AccessKey)
 	if s.c.SecurityToken != "" {
 		req.Add(fieldToken, s.c.SecurityToken)
@@ -194,12 +194,12 @@ func (s *Signer) add(req *protocol.Command) {
 
 // RemoveSignature removes the fields that identify the sender of req. A signature covers the values of a request but
 // not its code, so another client that sees it could make other requests with it.
-func RemoveSignature(req *protocol.Command) {
+func RemoveSignature(req *codec.Command) {
 	req.Ext = slices.DeleteFunc(req.Ext, signs)
 }
 
 // signs reports whether an ext field is part of a signature.
-func signs(f protocol.Field) bool {
+func signs(f codec.Field) bool {
 	switch string(f.Key) {
 	case fieldAccessKey, fieldToken, fieldNonce, fieldSignature:
 		return true

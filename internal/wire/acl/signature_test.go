@@ -11,23 +11,24 @@ import (
 
 	"rmq/auth"
 	"rmq/internal/server/sharedkey"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
 // signedRequest is a send as it arrives.
-func signedRequest(t *testing.T, c auth.Credentials, s protocol.Serialize) *protocol.Command {
+func signedRequest(t *testing.T, c auth.Credentials, s protocol.Serialize) *codec.Command {
 	t.Helper()
-	req := protocol.NewRequest(protocol.RequestSendMessageV2)
+	req := codec.NewRequest(codec.RequestSendMessageV2)
 	req.Serialize = s
 	req.Add("b", "orders")
 	req.Add("a", "producers")
 	req.Add("i", "KEYS\x01é \"x\"\x02")
 	req.Add("empty", "")
 	req.Body = []byte("a body")
-	frame, err := NewSigner(c).SignFrame(append([]byte("before"), protocol.AppendCommand(nil, req)...), len("before"))
+	frame, err := NewSigner(c).SignFrame(append([]byte("before"), codec.AppendCommand(nil, req)...), len("before"))
 	require.NoError(t, err)
-	var back protocol.Command
-	require.NoError(t, protocol.ParseCommand(frame[len("before")+4:], &back))
+	var back codec.Command
+	require.NoError(t, codec.ParseCommand(frame[len("before")+4:], &back))
 	return back.Clone()
 }
 
@@ -36,7 +37,7 @@ func signedRequest(t *testing.T, c auth.Credentials, s protocol.Serialize) *prot
 func TestSignatures(t *testing.T) {
 	keys := auth.Credentials{AccessKey: "alice", SecretKey: "12345678"}
 	// HMAC-SHA1 of "abcd": the values in the order of their keys, then the body.
-	fixed := protocol.NewRequest(protocol.RequestSendMessage)
+	fixed := codec.NewRequest(codec.RequestSendMessage)
 	fixed.Add("k3", "c")
 	fixed.Add("k1", "a")
 	fixed.Add("k2", "b")
@@ -55,11 +56,11 @@ func TestSignatures(t *testing.T) {
 		}
 		require.True(t, right.verify(twice))
 
-		for change, f := range map[string]func(c *protocol.Command){
-			"body":      func(c *protocol.Command) { c.Body[0]++ },
-			"field":     func(c *protocol.Command) { c.Add("b", "other") },
-			"new field": func(c *protocol.Command) { c.Add("z", "1") },
-			"signature": func(c *protocol.Command) { c.Add("Signature", "") },
+		for change, f := range map[string]func(c *codec.Command){
+			"body":      func(c *codec.Command) { c.Body[0]++ },
+			"field":     func(c *codec.Command) { c.Add("b", "other") },
+			"new field": func(c *codec.Command) { c.Add("z", "1") },
+			"signature": func(c *codec.Command) { c.Add("Signature", "") },
 		} {
 			other := req.Clone()
 			f(other)
@@ -73,22 +74,22 @@ func TestSignFrame(t *testing.T) {
 	keys := auth.Credentials{AccessKey: `al"ice`, SecretKey: "12345678", SecurityToken: "token"}
 	for _, encoding := range []protocol.Serialize{protocol.JSON, protocol.Binary} {
 		for _, fields := range [][]string{nil, {"b", "orders"}, {"b", "orders", "AccessKey", "bob", "Signature", "old"}} {
-			req := protocol.NewRequest(protocol.RequestSendMessageV2)
+			req := codec.NewRequest(codec.RequestSendMessageV2)
 			req.Serialize, req.Opaque, req.Body = encoding, 7, []byte("a body")
 			req.SetRemark("a remark")
 			for i := 0; i < len(fields); i += 2 {
 				req.Add(fields[i], fields[i+1])
 			}
 			s := NewSigner(keys)
-			frame, err := s.SignFrame(protocol.AppendCommand([]byte("before"), req), len("before"))
+			frame, err := s.SignFrame(codec.AppendCommand([]byte("before"), req), len("before"))
 			require.NoError(t, err)
-			var got protocol.Command
-			require.NoError(t, protocol.ParseCommand(frame[len("before")+4:], &got))
-			n, err := protocol.FrameBytes(frame[len("before"):])
+			var got codec.Command
+			require.NoError(t, codec.ParseCommand(frame[len("before")+4:], &got))
+			n, err := codec.FrameBytes(frame[len("before"):])
 			require.NoError(t, err)
 			require.Len(t, frame, len("before")+n)
 			s.Sign(req)
-			byKey := func(a, b protocol.Field) int { return bytes.Compare(a.Key, b.Key) }
+			byKey := func(a, b codec.Field) int { return bytes.Compare(a.Key, b.Key) }
 			slices.SortFunc(req.Ext, byKey)
 			slices.SortFunc(got.Ext, byKey)
 			require.True(t, req.Equal(&got), "%v %v: %s", encoding, fields, frame)
@@ -117,9 +118,9 @@ func TestSignaturesOfOldAndOtherClients(t *testing.T) {
 // Proves what a guard lets pass, by who asks and what for, that a changed table counts for the next request of an open connection,
 // and that no refusal tells a stranger which users there are.
 func TestGuard(t *testing.T) {
-	table, err := (&Table{}).CreateUser(protocol.UserInfo{Username: "alice", Password: "pa"})
+	table, err := (&Table{}).CreateUser(codec.UserInfo{Username: "alice", Password: "pa"})
 	require.NoError(t, err)
-	table, err = table.CreateUser(protocol.UserInfo{Username: "root", Password: "pr", UserType: "Super"})
+	table, err = table.CreateUser(codec.UserInfo{Username: "root", Password: "pr", UserType: "Super"})
 	require.NoError(t, err)
 	table, err = table.PutACL(policies("alice", "", entryOf("Topic:orders", "Pub", "Allow")))
 	require.NoError(t, err)
@@ -172,21 +173,21 @@ func TestGuard(t *testing.T) {
 	check("node", "pX", Send, "wrong signature of user node")
 	check("carol", "pa", Send, `there is no user "carol"`)
 	require.Len(t, strangers, 3)
-	require.Nil(t, g.Check(&Session{}, &Anyone, protocol.NewRequest(0), false))
-	require.Equal(t, unsigned, g.Check(&Session{}, &User, protocol.NewRequest(0), false))
+	require.Nil(t, g.Check(&Session{}, &Anyone, codec.NewRequest(0), false))
+	require.Equal(t, unsigned, g.Check(&Session{}, &User, codec.NewRequest(0), false))
 
 	open := rules
-	open.Unsigned, open.Unchecked = []protocol.RequestCode{protocol.RequestGetKVConfig}, []protocol.RequestCode{protocol.RequestSendMessageV2}
+	open.Unsigned, open.Unchecked = []codec.RequestCode{codec.RequestGetKVConfig}, []codec.RequestCode{codec.RequestSendMessageV2}
 	g.Set(&open)
 	check("alice", "pa", other, "")
-	require.Nil(t, g.Check(&Session{}, &change, protocol.NewRequest(protocol.RequestGetKVConfig), false))
+	require.Nil(t, g.Check(&Session{}, &change, codec.NewRequest(codec.RequestGetKVConfig), false))
 	g.Set(&rules)
 
 	// Who was refused counts neither as the user nor as the node that he has named.
 	claims := &Session{From: from}
 	for key, password := range map[string]string{"alice": "pa", "node": "pn"} {
 		require.NotNil(t, ask(claims, key, "pX", Send, false))
-		require.Nil(t, g.Check(claims, &Anyone, protocol.NewRequest(0), false))
+		require.Nil(t, g.Check(claims, &Anyone, codec.NewRequest(0), false))
 		require.Equal(t, []any{"", false}, []any{claims.User(), claims.Node()})
 		require.Nil(t, ask(claims, key, password, Send, false))
 		require.Equal(t, []any{key, key == "node"}, []any{claims.User(), claims.Node()})
@@ -206,7 +207,7 @@ func TestGuard(t *testing.T) {
 
 	require.Nil(t, ask(s, "alice", "pa", Send, true))
 	changed := rules
-	changed.Table, err = table.UpdateUser(protocol.UserInfo{Username: "alice", UserStatus: "disable"})
+	changed.Table, err = table.UpdateUser(codec.UserInfo{Username: "alice", UserStatus: "disable"})
 	require.NoError(t, err)
 	g.Set(&changed)
 	require.Equal(t, "user alice is disabled", ask(s, "alice", "pa", Send, true).Why)

@@ -15,7 +15,7 @@ import (
 	"rmq/auth"
 	"rmq/internal/base/config"
 	"rmq/internal/server/attribute"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Table holds all users and their policies. It is immutable: each change returns a new table.
@@ -48,7 +48,7 @@ const (
 	byDefault
 )
 
-var policyTypes = [...]string{custom: protocol.PolicyCustom, byDefault: protocol.PolicyDefault}
+var policyTypes = [...]string{custom: codec.PolicyCustom, byDefault: codec.PolicyDefault}
 
 // subjectPrefix precedes the name of a user in the policies of Apache's tools.
 const subjectPrefix = "User:"
@@ -58,15 +58,15 @@ const tableFormat = 1
 
 // document is the stored form of a table.
 type document struct {
-	FormatVersion int                 `json:"formatVersion"`
-	Users         []protocol.UserInfo `json:"users"`
-	ACLs          []protocol.ACLInfo  `json:"acls"`
+	FormatVersion int              `json:"formatVersion"`
+	Users         []codec.UserInfo `json:"users"`
+	ACLs          []codec.ACLInfo  `json:"acls"`
 }
 
 // ParseTable reads a table that [Table.Encode] wrote.
 func ParseTable(doc []byte) (*Table, error) {
 	var d document
-	if err := protocol.DecodeBody(doc, &d); err != nil {
+	if err := codec.DecodeBody(doc, &d); err != nil {
 		return nil, err
 	}
 	if d.FormatVersion != tableFormat {
@@ -94,7 +94,7 @@ func ParseTable(doc []byte) (*Table, error) {
 func (t *Table) Encode() []byte {
 	d := document{
 		FormatVersion: tableFormat,
-		Users:         []protocol.UserInfo{},
+		Users:         []codec.UserInfo{},
 		ACLs:          t.ListACLs("", ""),
 	}
 	for _, u := range t.sorted() {
@@ -102,7 +102,7 @@ func (t *Table) Encode() []byte {
 		info.Password = u.password
 		d.Users = append(d.Users, info)
 	}
-	return protocol.EncodeBody(d)
+	return codec.EncodeBody(d)
 }
 
 // Len returns the number of users.
@@ -164,7 +164,7 @@ func (e *UnknownUserError) Error() string {
 
 // CreateUser adds a user, by default of type Normal and enabled. It fails if a different user has that name. An identical
 // one is no error, because tools send the request to every node of a cluster.
-func (t *Table) CreateUser(i protocol.UserInfo) (*Table, error) {
+func (t *Table) CreateUser(i codec.UserInfo) (*Table, error) {
 	if i.Password == "" {
 		return nil, errors.New("the user needs a password")
 	}
@@ -183,7 +183,7 @@ func (t *Table) CreateUser(i protocol.UserInfo) (*Table, error) {
 }
 
 // UpdateUser changes the fields of a user that are set in i.
-func (t *Table) UpdateUser(i protocol.UserInfo) (*Table, error) {
+func (t *Table) UpdateUser(i codec.UserInfo) (*Table, error) {
 	old := t.users[i.Username]
 	if old == nil {
 		return nil, &UnknownUserError{i.Username}
@@ -206,7 +206,7 @@ func (t *Table) DeleteUser(name string) (*Table, error) {
 }
 
 // changed returns a copy of u with the fields that are set in i.
-func (u *user) changed(i protocol.UserInfo) (*user, error) {
+func (u *user) changed(i codec.UserInfo) (*user, error) {
 	next := *u
 	padded := strings.TrimSpace(i.Username) != i.Username
 	if i.Username == "" || padded || strings.ContainsAny(i.Username, "\x00\r\n") {
@@ -216,9 +216,9 @@ func (u *user) changed(i protocol.UserInfo) (*user, error) {
 	next.password = cmp.Or(i.Password, u.password)
 	switch {
 	case i.UserType == "":
-	case strings.EqualFold(i.UserType, protocol.UserSuper):
+	case strings.EqualFold(i.UserType, codec.UserSuper):
 		next.super = true
-	case strings.EqualFold(i.UserType, protocol.UserNormal):
+	case strings.EqualFold(i.UserType, codec.UserNormal):
 		next.super = false
 	default:
 		return nil, fmt.Errorf("user type %q: want Super or Normal", i.UserType)
@@ -226,9 +226,9 @@ func (u *user) changed(i protocol.UserInfo) (*user, error) {
 
 	switch {
 	case i.UserStatus == "":
-	case strings.EqualFold(i.UserStatus, protocol.UserEnabled):
+	case strings.EqualFold(i.UserStatus, codec.UserEnabled):
 		next.disabled = false
-	case strings.EqualFold(i.UserStatus, protocol.UserDisabled):
+	case strings.EqualFold(i.UserStatus, codec.UserDisabled):
 		next.disabled = true
 	default:
 		return nil, fmt.Errorf("user status %q: want enable or disable", i.UserStatus)
@@ -240,27 +240,27 @@ func (u *user) changed(i protocol.UserInfo) (*user, error) {
 }
 
 // info is u without its password.
-func (u *user) info() protocol.UserInfo {
-	i := protocol.UserInfo{
+func (u *user) info() codec.UserInfo {
+	i := codec.UserInfo{
 		Username:   u.name,
-		UserType:   protocol.UserNormal,
-		UserStatus: protocol.UserEnabled,
+		UserType:   codec.UserNormal,
+		UserStatus: codec.UserEnabled,
 		Attributes: attribute.Format(u.attributes),
 	}
 	if u.super {
-		i.UserType = protocol.UserSuper
+		i.UserType = codec.UserSuper
 	}
 	if u.disabled {
-		i.UserStatus = protocol.UserDisabled
+		i.UserStatus = codec.UserDisabled
 	}
 	return i
 }
 
 // User returns a user without its password.
-func (t *Table) User(name string) (protocol.UserInfo, bool) {
+func (t *Table) User(name string) (codec.UserInfo, bool) {
 	u := t.users[name]
 	if u == nil {
-		return protocol.UserInfo{}, false
+		return codec.UserInfo{}, false
 	}
 	return u.info(), true
 }
@@ -279,8 +279,8 @@ func (t *Table) Login(name, text string, sum []byte) (auth.Credentials, bool) {
 }
 
 // ListUsers returns the users whose names contain filter, sorted by name.
-func (t *Table) ListUsers(filter string) []protocol.UserInfo {
-	var all []protocol.UserInfo
+func (t *Table) ListUsers(filter string) []codec.UserInfo {
+	var all []codec.UserInfo
 	for _, u := range t.sorted() {
 		if strings.Contains(u.name, filter) {
 			all = append(all, u.info())
@@ -303,7 +303,7 @@ func (t *Table) subject(text string) (*user, error) {
 
 // PutACL adds policy entries to those of a user; one for the same resource is replaced. It rejects a denial that
 // would not have its effect.
-func (t *Table) PutACL(a protocol.ACLInfo) (*Table, error) {
+func (t *Table) PutACL(a codec.ACLInfo) (*Table, error) {
 	next, err := t.putACL(a)
 	if err != nil {
 		return nil, err
@@ -316,10 +316,10 @@ func (t *Table) PutACL(a protocol.ACLInfo) (*Table, error) {
 
 // policyKind returns the index of a type of policy, or -1.
 func policyKind(name string) int {
-	return indexOf(policyTypes[:], cmp.Or(name, protocol.PolicyCustom))
+	return indexOf(policyTypes[:], cmp.Or(name, codec.PolicyCustom))
 }
 
-func (t *Table) putACL(a protocol.ACLInfo) (*Table, error) {
+func (t *Table) putACL(a codec.ACLInfo) (*Table, error) {
 	old, err := t.subject(a.Subject)
 	if err != nil {
 		return nil, err
@@ -349,7 +349,7 @@ func (t *Table) putACL(a protocol.ACLInfo) (*Table, error) {
 		}
 		u.policies[kind] = entries
 	}
-	if !slices.ContainsFunc(a.Policies, func(p protocol.PolicyInfo) bool { return len(p.Entries) > 0 }) {
+	if !slices.ContainsFunc(a.Policies, func(p codec.PolicyInfo) bool { return len(p.Entries) > 0 }) {
 		return nil, errors.New("no policy entry: want a resource, actions and a decision")
 	}
 	return t.with(&u), nil
@@ -408,18 +408,18 @@ func (u *user) deleteEntries(remove func(kind int, e entry) bool) {
 }
 
 // ACL returns the policies of a user; false if there are none.
-func (t *Table) ACL(subject string) (protocol.ACLInfo, bool, error) {
+func (t *Table) ACL(subject string) (codec.ACLInfo, bool, error) {
 	u, err := t.subject(subject)
 	if err != nil {
-		return protocol.ACLInfo{}, false, err
+		return codec.ACLInfo{}, false, err
 	}
 	a := u.acl("")
 	return a, len(a.Policies) > 0, nil
 }
 
 // ListACLs returns the policies whose "User:name" contains subject, with the entries whose resource contains resource.
-func (t *Table) ListACLs(subject, resource string) []protocol.ACLInfo {
-	all := []protocol.ACLInfo{}
+func (t *Table) ListACLs(subject, resource string) []codec.ACLInfo {
+	all := []codec.ACLInfo{}
 	for _, u := range t.sorted() {
 		a := u.acl(resource)
 		if len(a.Policies) > 0 && strings.Contains(a.Subject, subject) {
@@ -430,10 +430,10 @@ func (t *Table) ListACLs(subject, resource string) []protocol.ACLInfo {
 }
 
 // acl returns the user's policies, with the entries whose resource contains the given text.
-func (u *user) acl(resource string) protocol.ACLInfo {
-	a := protocol.ACLInfo{Subject: subjectPrefix + u.name}
+func (u *user) acl(resource string) codec.ACLInfo {
+	a := codec.ACLInfo{Subject: subjectPrefix + u.name}
 	for kind, entries := range u.policies {
-		p := protocol.PolicyInfo{PolicyType: policyTypes[kind]}
+		p := codec.PolicyInfo{PolicyType: policyTypes[kind]}
 		for _, e := range entries {
 			if i := e.info(); strings.Contains(i.Resource, resource) {
 				p.Entries = append(p.Entries, i)
@@ -446,7 +446,7 @@ func (u *user) acl(resource string) protocol.ACLInfo {
 	return a
 }
 
-func parseEntry(i protocol.PolicyEntryInfo) (e entry, err error) {
+func parseEntry(i codec.PolicyEntryInfo) (e entry, err error) {
 	if e.resource, err = ParseResource(i.Resource); err != nil {
 		return e, err
 	}
@@ -467,8 +467,8 @@ func parseEntry(i protocol.PolicyEntryInfo) (e entry, err error) {
 	return e, nil
 }
 
-func (e *entry) info() protocol.PolicyEntryInfo {
-	i := protocol.PolicyEntryInfo{
+func (e *entry) info() codec.PolicyEntryInfo {
+	i := codec.PolicyEntryInfo{
 		Resource: e.resource.String(),
 		Actions:  e.actions.Names(),
 		Decision: e.decision.String(),

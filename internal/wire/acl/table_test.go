@@ -7,21 +7,21 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
-func entryOf(resource, actions, decision string, from ...string) protocol.PolicyEntryInfo {
-	return protocol.PolicyEntryInfo{Resource: resource, Actions: strings.Split(actions, ","), Decision: decision, SourceIPs: from}
+func entryOf(resource, actions, decision string, from ...string) codec.PolicyEntryInfo {
+	return codec.PolicyEntryInfo{Resource: resource, Actions: strings.Split(actions, ","), Decision: decision, SourceIPs: from}
 }
 
-func policies(name, kind string, entries ...protocol.PolicyEntryInfo) protocol.ACLInfo {
-	return protocol.ACLInfo{Subject: "User:" + name, Policies: []protocol.PolicyInfo{{PolicyType: kind, Entries: entries}}}
+func policies(name, kind string, entries ...codec.PolicyEntryInfo) codec.ACLInfo {
+	return codec.ACLInfo{Subject: "User:" + name, Policies: []codec.PolicyInfo{{PolicyType: kind, Entries: entries}}}
 }
 
 // Proves which of several policies decides: the one with the most exact resource, Deny among equals, a default one only where no
 // custom one is about the request, and none that is for other addresses or actions.
 func TestPolicies(t *testing.T) {
-	table, err := (&Table{}).CreateUser(protocol.UserInfo{Username: "a", Password: "p"})
+	table, err := (&Table{}).CreateUser(codec.UserInfo{Username: "a", Password: "p"})
 	require.NoError(t, err)
 	table, err = table.PutACL(policies("a", "custom",
 		entryOf("*", "Get", "Allow"), entryOf("Topic:*", "Pub,Sub", "Deny"), entryOf("Topic:or*", "Pub", "Allow"), entryOf("Topic:order*", "pub", "deny"),
@@ -70,13 +70,13 @@ func TestUsersAndACLs(t *testing.T) {
 		require.NoError(t, err)
 		table = next
 	}
-	must(table.CreateUser(protocol.UserInfo{Username: "bob", Password: "secret1"}))
-	must(table.CreateUser(protocol.UserInfo{Username: "alice", Password: "secret2", UserType: "super"}))
-	must(table.CreateUser(protocol.UserInfo{Username: "bob", Password: "secret1"})) // asked twice
-	_, err := table.CreateUser(protocol.UserInfo{Username: "bob", Password: "other"})
+	must(table.CreateUser(codec.UserInfo{Username: "bob", Password: "secret1"}))
+	must(table.CreateUser(codec.UserInfo{Username: "alice", Password: "secret2", UserType: "super"}))
+	must(table.CreateUser(codec.UserInfo{Username: "bob", Password: "secret1"})) // asked twice
+	_, err := table.CreateUser(codec.UserInfo{Username: "bob", Password: "other"})
 	require.ErrorContains(t, err, "use updateUser")
-	must(table.UpdateUser(protocol.UserInfo{Username: "bob", UserStatus: "Disable"}))
-	require.Equal(t, []protocol.UserInfo{
+	must(table.UpdateUser(codec.UserInfo{Username: "bob", UserStatus: "Disable"}))
+	require.Equal(t, []codec.UserInfo{
 		{Username: "alice", UserType: "Super", UserStatus: "enable"}, {Username: "bob", UserType: "Normal", UserStatus: "disable"},
 	}, table.ListUsers(""))
 	require.Len(t, table.ListUsers("ali"), 1)
@@ -106,21 +106,21 @@ func TestUsersAndACLs(t *testing.T) {
 
 	for want, f := range map[string]func() (*Table, error){
 		`user type "root": want Super or Normal`: func() (*Table, error) {
-			return table.UpdateUser(protocol.UserInfo{Username: "alice", UserType: "root"})
+			return table.UpdateUser(codec.UserInfo{Username: "alice", UserType: "root"})
 		},
 		`user status "off": want`: func() (*Table, error) {
-			return table.UpdateUser(protocol.UserInfo{Username: "alice", UserStatus: "off"})
+			return table.UpdateUser(codec.UserInfo{Username: "alice", UserStatus: "off"})
 		},
 		`there is no user "bob"`:      func() (*Table, error) { return table.PutACL(policies("bob", "", entryOf("*", "All", "Allow"))) },
-		`needs a password`:            func() (*Table, error) { return table.CreateUser(protocol.UserInfo{Username: "x"}) },
-		`cannot be the name`:          func() (*Table, error) { return table.CreateUser(protocol.UserInfo{Username: " x", Password: "p"}) },
+		`needs a password`:            func() (*Table, error) { return table.CreateUser(codec.UserInfo{Username: "x"}) },
+		`cannot be the name`:          func() (*Table, error) { return table.CreateUser(codec.UserInfo{Username: " x", Password: "p"}) },
 		`action "Pbu": want All, Pub`: func() (*Table, error) { return table.PutACL(policies("alice", "", entryOf("*", "Pbu", "Allow"))) },
 		`source address "10.0.0": want`: func() (*Table, error) {
 			return table.PutACL(policies("alice", "", entryOf("*", "Pub", "Allow", "10.0.0")))
 		},
 		`policy type "Mine": want`:    func() (*Table, error) { return table.PutACL(policies("alice", "Mine", entryOf("*", "Pub", "Allow"))) },
 		`no policy entry`:             func() (*Table, error) { return table.PutACL(policies("alice", "")) },
-		`subject "alice": want User:`: func() (*Table, error) { return table.PutACL(protocol.ACLInfo{Subject: "alice"}) },
+		`subject "alice": want User:`: func() (*Table, error) { return table.PutACL(codec.ACLInfo{Subject: "alice"}) },
 		`users of format 9`:           func() (*Table, error) { return ParseTable([]byte(`{"formatVersion":9}`)) },
 	} {
 		_, err := f()
@@ -133,19 +133,19 @@ func TestPlainAccounts(t *testing.T) {
 	a := PlainAccount{AccessKey: "old", SecretKey: "p", White: "10.0.*", DefaultTopicPerm: "DENY", DefaultGroupPerm: "SUB",
 		TopicPerms: []string{"a=DENY", "b = PUB|SUB", "%RETRY%g=SUB", "c=ALL"}, GroupPerms: []string{"h=PUB"}}
 	u, acl, left := a.Convert()
-	require.Equal(t, protocol.UserInfo{Username: "old", Password: "p", UserType: "Normal", UserStatus: "enable"}, u)
-	require.Equal(t, protocol.ACLInfo{Subject: "User:old", Policies: []protocol.PolicyInfo{
-		{PolicyType: "Custom", Entries: []protocol.PolicyEntryInfo{
+	require.Equal(t, codec.UserInfo{Username: "old", Password: "p", UserType: "Normal", UserStatus: "enable"}, u)
+	require.Equal(t, codec.ACLInfo{Subject: "User:old", Policies: []codec.PolicyInfo{
+		{PolicyType: "Custom", Entries: []codec.PolicyEntryInfo{
 			entryOf("Topic:a", "All", "Deny"), entryOf("Topic:b", "Pub,Sub", "Allow"), entryOf("Group:g", "Sub", "Allow"), entryOf("Topic:c", "All", "Deny"), entryOf("Group:h", "Pub", "Allow"),
 		}},
-		{PolicyType: "Default", Entries: []protocol.PolicyEntryInfo{entryOf("Topic:*", "All", "Deny"), entryOf("Group:h", "Sub", "Deny"), entryOf("Group:*", "Sub", "Allow")}},
+		{PolicyType: "Default", Entries: []codec.PolicyEntryInfo{entryOf("Topic:*", "All", "Deny"), entryOf("Group:h", "Sub", "Deny"), entryOf("Group:*", "Sub", "Allow")}},
 	}}, acl)
 	require.Len(t, left, 2)
 
 	users := &memoryUsers{table: &Table{}}
-	ask := func(code protocol.RequestCode, fields ...string) string {
+	ask := func(code codec.RequestCode, fields ...string) string {
 		t.Helper()
-		req := protocol.NewRequest(code)
+		req := codec.NewRequest(code)
 		for i := 0; i < len(fields); i += 2 {
 			req.Add(fields[i], fields[i+1])
 		}
@@ -153,7 +153,7 @@ func TestPlainAccounts(t *testing.T) {
 		require.NoError(t, err)
 		return string(resp.Remark)
 	}
-	update := protocol.RequestUpdateAndCreateACLConfig
+	update := codec.RequestUpdateAndCreateACLConfig
 	require.Empty(t, ask(update, "accessKey", "x", "secretKey", "12345678", "topicPerms", "a=PUB,b=SUB", "admin", "false"))
 	require.Empty(t, ask(update, "accessKey", "x", "secretKey", "87654321", "topicPerms", "a=DENY"))
 	require.Equal(t, "87654321", users.table.users["x"].password)
@@ -161,7 +161,7 @@ func TestPlainAccounts(t *testing.T) {
 	require.Contains(t, ask(update, "accessKey", "x", "secretKey", "1", "whiteRemoteAddress", "*"), "nothing is changed")
 	require.Contains(t, ask(update, "accessKey", "x", "topicPerms", "a=PBU"), "nothing is changed")
 	require.Equal(t, "87654321", users.table.users["x"].password)
-	require.Empty(t, ask(protocol.RequestDeleteACLConfig, "accessKey", "x"))
+	require.Empty(t, ask(codec.RequestDeleteACLConfig, "accessKey", "x"))
 	require.Zero(t, users.table.Len())
 }
 
@@ -170,13 +170,13 @@ func TestPlainAccounts(t *testing.T) {
 func TestSomebodyIsSuper(t *testing.T) {
 	c := AccessConfig{FirstUser: `{"username":"root","password":"first"}`}
 	first := c.WithFirstUser(&Table{})
-	require.Equal(t, []protocol.UserInfo{{Username: "root", UserType: "Super", UserStatus: "enable"}}, first.ListUsers(""))
+	require.Equal(t, []codec.UserInfo{{Username: "root", UserType: "Super", UserStatus: "enable"}}, first.ListUsers(""))
 	require.Same(t, first, c.WithFirstUser(first))
 
 	users := &memoryUsers{table: first}
-	ask := func(code protocol.RequestCode, name, body string) string {
+	ask := func(code codec.RequestCode, name, body string) string {
 		t.Helper()
-		req := protocol.NewRequest(code)
+		req := codec.NewRequest(code)
 		req.Add("username", name)
 		req.Add("accessKey", name)
 		req.Add("secretKey", "12345678")
@@ -188,25 +188,25 @@ func TestSomebodyIsSuper(t *testing.T) {
 	}
 	last := func() {
 		t.Helper()
-		for code, body := range map[protocol.RequestCode]string{
-			protocol.RequestAuthDeleteUser: "", protocol.RequestDeleteACLConfig: "", protocol.RequestUpdateAndCreateACLConfig: "",
+		for code, body := range map[codec.RequestCode]string{
+			codec.RequestAuthDeleteUser: "", codec.RequestDeleteACLConfig: "", codec.RequestUpdateAndCreateACLConfig: "",
 		} {
 			require.Contains(t, ask(code, "root", body), "mqadmin createUser -t Super", code)
 		}
 		for _, body := range []string{`{"userStatus":"disable"}`, `{"userType":"Normal"}`} {
-			require.Contains(t, ask(protocol.RequestAuthUpdateUser, "root", body), "mqadmin createUser -t Super")
+			require.Contains(t, ask(codec.RequestAuthUpdateUser, "root", body), "mqadmin createUser -t Super")
 		}
 	}
 	last()
-	require.Empty(t, ask(protocol.RequestAuthUpdateUser, "root", `{"password":"second"}`))
-	require.Empty(t, ask(protocol.RequestAuthCreateUser, "other", `{"password":"p","userType":"Super","userStatus":"disable"}`))
+	require.Empty(t, ask(codec.RequestAuthUpdateUser, "root", `{"password":"second"}`))
+	require.Empty(t, ask(codec.RequestAuthCreateUser, "other", `{"password":"p","userType":"Super","userStatus":"disable"}`))
 	last()
-	require.Empty(t, ask(protocol.RequestAuthUpdateUser, "other", `{"userStatus":"enable"}`))
-	require.Empty(t, ask(protocol.RequestAuthDeleteUser, "root", ""))
+	require.Empty(t, ask(codec.RequestAuthUpdateUser, "other", `{"userStatus":"enable"}`))
+	require.Empty(t, ask(codec.RequestAuthDeleteUser, "root", ""))
 	require.Same(t, users.table, c.WithFirstUser(users.table), "it was deleted")
 
 	users.open = true
-	require.Empty(t, ask(protocol.RequestAuthUpdateUser, "other", `{"userStatus":"disable"}`))
+	require.Empty(t, ask(codec.RequestAuthUpdateUser, "other", `{"userStatus":"disable"}`))
 	c.FirstUser = `{"username":"other","password":"new"}`
 	back := c.WithFirstUser(users.table)
 	require.True(t, back.HasSuper())

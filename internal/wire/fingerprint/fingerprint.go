@@ -8,7 +8,7 @@ import (
 	"encoding/hex"
 	"strings"
 
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Header asks for fingerprints in the response to AUTH_LIST_USER.
@@ -18,7 +18,7 @@ type Header struct {
 
 // User is an element of that response.
 type User struct {
-	protocol.UserInfo
+	codec.UserInfo
 	Fingerprint string `json:"fingerprint,omitempty"`
 }
 

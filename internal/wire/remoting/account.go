@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -55,20 +56,20 @@ const (
 // finishFactor multiplies the rate of classFinish, because one pop brings so many messages to acknowledge.
 const finishFactor = 32
 
-func classOf(code protocol.RequestCode) class {
+func classOf(code codec.RequestCode) class {
 	switch code {
-	case protocol.RequestHeartBeat,
-		protocol.RequestUnregisterClient,
-		protocol.RequestLockBatchMQ,
-		protocol.RequestUnlockBatchMQ:
+	case codec.RequestHeartBeat,
+		codec.RequestUnregisterClient,
+		codec.RequestLockBatchMQ,
+		codec.RequestUnlockBatchMQ:
 		return classUpkeep
-	case protocol.RequestAckMessage,
-		protocol.RequestBatchAckMessage,
-		protocol.RequestChangeMessageInvisibleTime,
-		protocol.RequestUpdateConsumerOffset,
-		protocol.RequestConsumerSendMsgBack,
-		protocol.RequestEndTransaction,
-		protocol.RequestCancelPop:
+	case codec.RequestAckMessage,
+		codec.RequestBatchAckMessage,
+		codec.RequestChangeMessageInvisibleTime,
+		codec.RequestUpdateConsumerOffset,
+		codec.RequestConsumerSendMsgBack,
+		codec.RequestEndTransaction,
+		codec.RequestCancelPop:
 		return classFinish
 	}
 	return classWork
@@ -149,13 +150,13 @@ func (c *Conn) countFor(o owner) {
 const burst = time.Second
 
 // withinRate reports whether the connection's next request may be served. Only the reader calls it.
-func (c *Conn) withinRate(req *protocol.Command) bool {
+func (c *Conn) withinRate(req *codec.Command) bool {
 	a := c.account.Load()
 	limit := c.ep.maxRequests.Load()
 	if limit == 0 || a == nil || a.owner.node {
 		return true
 	}
-	kind := classOf(protocol.RequestCode(req.Code))
+	kind := classOf(codec.RequestCode(req.Code))
 	if kind == classWork && c.allowance.credit > 0 {
 		c.allowance.credit--
 		return true
@@ -224,7 +225,7 @@ func (e *endpoint) dropAccounts(now int64) {
 }
 
 // refuse answers a request beyond the limit.
-func (c *Conn) refuse(req *protocol.Command) {
+func (c *Conn) refuse(req *codec.Command) {
 	limit := c.ep.maxRequests.Load()
 	owner := c.account.Load().owner.String()
 	if c.ep.told.Due(owner) {
@@ -232,5 +233,5 @@ func (c *Conn) refuse(req *protocol.Command) {
 	}
 	remark := fmt.Sprintf("[OVERLOAD]more than %d requests per second from %s (maxRequestsPerSecond): send fewer",
 		limit, owner)
-	c.Reply(req, protocol.NewResponse(req, protocol.ResponseSystemBusy, remark))
+	c.Reply(req, codec.NewResponse(req, protocol.ResponseSystemBusy, remark))
 }

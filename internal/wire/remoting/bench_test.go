@@ -16,6 +16,7 @@ import (
 
 	"rmq/internal/base/host"
 	"rmq/internal/server/certs/certtest"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -23,17 +24,17 @@ import (
 // nullHandler answers every request with an empty success, without allocating.
 type nullHandler struct{ handlerFuncs }
 
-func (nullHandler) Serve(c *remoting.Conn, req *protocol.Command) {
+func (nullHandler) Serve(c *remoting.Conn, req *codec.Command) {
 	if req.IsOneway() {
 		return
 	}
-	resp := protocol.Command{Language: protocol.Go, Version: protocol.Version, Opaque: req.Opaque, Flag: 1, Serialize: req.Serialize}
-	c.End(protocol.AppendCommand(c.Begin(), &resp))
+	resp := codec.Command{Language: protocol.Go, Version: codec.Version, Opaque: req.Opaque, Flag: 1, Serialize: req.Serialize}
+	c.End(codec.AppendCommand(c.Begin(), &resp))
 }
 
 // sendRequest has as many header fields as a message sent by a stock producer.
-func sendRequest(s protocol.Serialize, bodyBytes int) *protocol.Command {
-	req := protocol.NewRequest(protocol.RequestSendMessageV2)
+func sendRequest(s protocol.Serialize, bodyBytes int) *codec.Command {
+	req := codec.NewRequest(codec.RequestSendMessageV2)
 	req.Serialize, req.Body = s, make([]byte, bodyBytes)
 	for i, k := range []string{"a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "m"} {
 		req.Add(k, fmt.Sprintf("value-%d", i))
@@ -44,9 +45,9 @@ func sendRequest(s protocol.Serialize, bodyBytes int) *protocol.Command {
 // template is a request frame into which a sender only writes the opaque.
 func template(t testing.TB, bodyBytes int) []byte {
 	req := sendRequest(protocol.Binary, bodyBytes)
-	frame := protocol.AppendCommand(nil, req)
+	frame := codec.AppendCommand(nil, req)
 	req.Opaque = 0x01020304
-	require.Equal(t, uint32(0x01020304), binary.BigEndian.Uint32(protocol.AppendCommand(nil, req)[opaqueAt:]))
+	require.Equal(t, uint32(0x01020304), binary.BigEndian.Uint32(codec.AppendCommand(nil, req)[opaqueAt:]))
 	return frame
 }
 
@@ -82,7 +83,7 @@ func newLaterHandler(b *testing.B) *laterHandler {
 	return h
 }
 
-func (h *laterHandler) Serve(c *remoting.Conn, req *protocol.Command) {
+func (h *laterHandler) Serve(c *remoting.Conn, req *codec.Command) {
 	h.mu.Lock()
 	h.items = append(h.items, laterItem{c, req.Opaque})
 	h.mu.Unlock()
@@ -104,8 +105,8 @@ func (h *laterHandler) answer() {
 		items, h.items = h.items, items[:0]
 		h.mu.Unlock()
 		for _, it := range items {
-			resp := protocol.Command{Language: protocol.Go, Version: protocol.Version, Opaque: it.opaque, Flag: 1, Serialize: protocol.Binary}
-			it.c.End(protocol.AppendCommand(it.c.Begin(), &resp))
+			resp := codec.Command{Language: protocol.Go, Version: codec.Version, Opaque: it.opaque, Flag: 1, Serialize: protocol.Binary}
+			it.c.End(codec.AppendCommand(it.c.Begin(), &resp))
 		}
 	}
 }

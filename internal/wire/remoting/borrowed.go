@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"rmq/internal/base/buffers"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // minBorrowedRange is the average length of ranges below which one write of a copy beats several gathered ones.
@@ -45,7 +45,7 @@ func (c *Conn) EndBorrowed(dst []byte, body []Range) {
 }
 
 // ReplyBorrowed is Reply with a body as for [Conn.EndBorrowed].
-func (c *Conn) ReplyBorrowed(req, resp *protocol.Command, body []Range) {
+func (c *Conn) ReplyBorrowed(req, resp *codec.Command, body []Range) {
 	if req.IsOneway() {
 		return
 	}
@@ -53,8 +53,8 @@ func (c *Conn) ReplyBorrowed(req, resp *protocol.Command, body []Range) {
 	_, size := copied(body)
 	dst := c.Begin()
 	at := len(dst)
-	dst = protocol.AppendHead(dst, resp, size)
-	if n := len(dst) - at + size; n > protocol.MaxFrameBytes {
+	dst = codec.AppendHead(dst, resp, size)
+	if n := len(dst) - at + size; n > codec.MaxFrameBytes {
 		c.End(appendTooLong(dst[:at], req, n))
 		return
 	}

@@ -14,6 +14,7 @@ import (
 
 	"rmq/internal/base/vfs"
 	"rmq/internal/server/certs/certtest"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -25,12 +26,12 @@ func TestBorrowedBodies(t *testing.T) {
 	data, _ := randomFile(t, 8<<20)
 	var replies sync.WaitGroup
 	defer replies.Wait()
-	serve := func(c *remoting.Conn, req *protocol.Command) {
+	serve := func(c *remoting.Conn, req *codec.Command) {
 		n, _ := strconv.Atoi(string(req.Body))
-		req = &protocol.Command{Opaque: req.Opaque, Serialize: req.Serialize}
+		req = &codec.Command{Opaque: req.Opaque, Serialize: req.Serialize}
 		replies.Go(func() {
 			body := bytes.Clone(data[:n])
-			c.ReplyBorrowed(req, protocol.NewResponse(req, protocol.ResponseSuccess, ""), pieces(body, min(n, 100)))
+			c.ReplyBorrowed(req, codec.NewResponse(req, protocol.ResponseSuccess, ""), pieces(body, min(n, 100)))
 			clear(body)
 		})
 	}
@@ -70,8 +71,8 @@ func TestBorrowedPageIsUnreadable(t *testing.T) {
 		"copied":       pieces(view.Bytes()[size-10_000:], 100),
 		"rest is kept": pieces(view.Bytes()[:13<<20], 2),
 	}
-	s, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, req *protocol.Command) {
-		resp := protocol.NewResponse(req, protocol.ResponseSuccess, "")
+	s, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
+		resp := codec.NewResponse(req, protocol.ResponseSuccess, "")
 		_ = vfs.CatchFault(func() { c.ReplyBorrowed(req, resp, bodies[string(req.Body)]) })
 	}}})
 	for name := range bodies {
@@ -83,8 +84,8 @@ func TestBorrowedPageIsUnreadable(t *testing.T) {
 
 // Proves that a borrowed body beyond the largest frame becomes an error response.
 func TestBorrowedBodyIsTooLong(t *testing.T) {
-	_, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, req *protocol.Command) {
-		c.ReplyBorrowed(req, protocol.NewResponse(req, protocol.ResponseSuccess, ""), pieces(make([]byte, protocol.MaxFrameBytes), 1))
+	_, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
+		c.ReplyBorrowed(req, codec.NewResponse(req, protocol.ResponseSuccess, ""), pieces(make([]byte, codec.MaxFrameBytes), 1))
 	}}})
 	resp, err := newClient(t, remoting.ClientOptions{}).Call(soon(t), addr, request(""))
 	require.NoError(t, err)

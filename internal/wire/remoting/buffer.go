@@ -4,7 +4,7 @@ import (
 	"sync"
 
 	"rmq/internal/base/buffers"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 const (
@@ -23,7 +23,7 @@ type inbox struct {
 	own        bool
 	lent       bool // big holds a frame from the spool
 	start, end int  // b[start:end] is not yet served
-	req        protocol.Command
+	req        codec.Command
 	base       []byte  // readBytes long
 	big        *[]byte // borrowed for a frame that does not fit into base; else nil
 }

@@ -5,13 +5,14 @@ import (
 	"fmt"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
 // Call is one request whose answer is awaited without a goroutine. The caller owns it again when Done runs, and may
 // start it again from there. Its fields do not change in between.
 type Call struct {
-	Request *protocol.Command // encoded by Start, which sets its Opaque
+	Request *codec.Command // encoded by Start, which sets its Opaque
 	// Build, if not nil, appends the whole frame instead; its opaque must be the one given. It runs under the
 	// connection's lock: it encodes and does nothing else.
 	Build func(dst []byte, opaque int32) []byte
@@ -23,8 +24,8 @@ type Call struct {
 	// block.
 	Done func(*Call)
 
-	Response *protocol.Command // valid during Done, nil if Err is not
-	Err      error             // [ErrTimeout], or why the connection closed ([ErrClosed] among it)
+	Response *codec.Command // valid during Done, nil if Err is not
+	Err      error          // [ErrTimeout], or why the connection closed ([ErrClosed] among it)
 
 	opaque   int32
 	deadline int64 // on the coarse clock
@@ -152,7 +153,7 @@ func failAll(head *Call, err error) {
 
 // Start sends a request and returns. call.Done runs when the answer has come, or the call has failed. After an error
 // nothing was sent and Done does not run: [ErrClosed], [ErrBusy] when the peer does not keep up, or
-// [protocol.ErrTooLarge].
+// [codec.ErrTooLarge].
 //
 // Requests that are started together leave together: from Done or Serve when the bytes read have been worked off,
 // from elsewhere when the flusher gets to it. No allocations once the connection is warm.
@@ -211,7 +212,7 @@ func (c *Conn) put(call *Call, opaque int32) error {
 		o.buf = call.Build(o.buf, opaque)
 	} else {
 		call.Request.Opaque = opaque
-		o.buf = protocol.AppendCommand(o.buf, call.Request)
+		o.buf = codec.AppendCommand(o.buf, call.Request)
 	}
 
 	apart := 0 // bytes of the frame that stay in the payload
@@ -225,7 +226,7 @@ func (c *Conn) put(call *Call, opaque int32) error {
 		}
 	}
 
-	if c.signer != nil && len(o.buf)-before <= protocol.MaxFrameBytes {
+	if c.signer != nil && len(o.buf)-before <= codec.MaxFrameBytes {
 		signed, err := c.signer.SignFrame(o.buf, before)
 		if err != nil {
 			o.buf = o.buf[:before]
@@ -236,10 +237,10 @@ func (c *Conn) put(call *Call, opaque int32) error {
 
 	// The signature adds bytes, so the final check of the length comes after it.
 	n := len(o.buf) - before + apart
-	if n > protocol.MaxFrameBytes {
+	if n > codec.MaxFrameBytes {
 		o.buf = o.buf[:before]
 		return fmt.Errorf("request of %d bytes to %s: %w: peers take %d",
-			n, c.remote, protocol.ErrTooLarge, protocol.MaxFrameBytes)
+			n, c.remote, codec.ErrTooLarge, codec.MaxFrameBytes)
 	}
 	if apart > 0 {
 		o.payloads = append(o.payloads, placed{at: len(o.buf), payload: call.Body})
@@ -249,16 +250,16 @@ func (c *Conn) put(call *Call, opaque int32) error {
 }
 
 // answered completes the call that resp belongs to.
-func (c *Conn) answered(resp *protocol.Command) {
+func (c *Conn) answered(resp *codec.Command) {
 	c.mu.Lock()
 	call := c.calls.take(resp.Opaque)
 	// A server that is about to close marks its refusals. The client then starts no more calls on this connection, and
 	// closes it after the last outstanding answer.
 	unavailable := resp.Code == int32(protocol.ResponseServiceNotAvailable)
-	if unavailable && !c.ep.holdReaders && resp.GetString(protocol.ExtClosing) != "" {
+	if unavailable && !c.ep.holdReaders && resp.GetString(codec.ExtClosing) != "" {
 		c.leaving = true
 		c.cause = errLeaving
-		resp.Remove(protocol.ExtClosing) // it is about this connection, and the answer may be handed on
+		resp.Remove(codec.ExtClosing) // it is about this connection, and the answer may be handed on
 	}
 	over := c.leaving && c.calls.pending == 0
 	c.mu.Unlock()
@@ -287,7 +288,7 @@ const never = time.Duration(1 << 61)
 // waiter is a Call that a goroutine waits for.
 type waiter struct {
 	call  Call
-	resp  *protocol.Command
+	resp  *codec.Command
 	ready chan struct{}
 }
 
@@ -314,14 +315,14 @@ func newWaiter() any {
 // ctx it waits for the CallTimeout. It sets req's Opaque, and writes on the calling goroutine: the shortest way for
 // one request at a time. It must not be called from Serve or Done.
 //
-// Errors: ctx's, [ErrTimeout], [ErrBusy], [protocol.ErrTooLarge], [ErrClosed] and what closed the connection.
-func (c *Conn) Call(ctx context.Context, req *protocol.Command) (*protocol.Command, error) {
+// Errors: ctx's, [ErrTimeout], [ErrBusy], [codec.ErrTooLarge], [ErrClosed] and what closed the connection.
+func (c *Conn) Call(ctx context.Context, req *codec.Command) (*codec.Command, error) {
 	resp, _, err := c.call(ctx, req)
 	return resp, err
 }
 
 // call is Call that also reports whether req was queued at all.
-func (c *Conn) call(ctx context.Context, req *protocol.Command) (resp *protocol.Command, sent bool, err error) {
+func (c *Conn) call(ctx context.Context, req *codec.Command) (resp *codec.Command, sent bool, err error) {
 	if err := ctx.Err(); err != nil {
 		return nil, false, err
 	}
@@ -377,7 +378,7 @@ func (c *Conn) call(ctx context.Context, req *protocol.Command) (resp *protocol.
 }
 
 // Oneway sends req and expects no answer. It sets req's Opaque and one-way flag. A nil error means that req is queued.
-func (c *Conn) Oneway(req *protocol.Command) error {
+func (c *Conn) Oneway(req *codec.Command) error {
 	if c.unsent.Load() > c.ep.maxUnsent {
 		return fmt.Errorf("%w: %d bytes unsent to %s, limit %d",
 			ErrBusy, c.unsent.Load(), c.remote, c.ep.maxUnsent)

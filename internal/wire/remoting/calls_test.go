@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/cluster"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -25,8 +26,8 @@ import (
 func TestAnswersOutOfOrder(t *testing.T) {
 	const n = 500
 	var mu sync.Mutex
-	var held []*protocol.Command
-	_, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, req *protocol.Command) {
+	var held []*codec.Command
+	_, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
 		mu.Lock()
 		defer mu.Unlock()
 		if held = append(held, req.Clone()); len(held) < n {
@@ -131,9 +132,9 @@ func pipe(t *testing.T, so remoting.ServerOptions, co remoting.ClientOptions) (*
 // and that the connection lives on.
 func TestTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var late []*protocol.Command
+		var late []*codec.Command
 		var conn *remoting.Conn
-		_, cl, c := pipe(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, req *protocol.Command) {
+		_, cl, c := pipe(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
 			if conn = c; string(req.Body) == "late" {
 				late = append(late, req.Clone())
 				return
@@ -257,10 +258,10 @@ func TestRedial(t *testing.T) {
 func TestShutdownDrains(t *testing.T) {
 	type pair struct {
 		c   *remoting.Conn
-		req *protocol.Command
+		req *codec.Command
 	}
 	held := make(chan pair, 1)
-	s, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, req *protocol.Command) {
+	s, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
 		held <- pair{c, req.Clone()}
 	}}})
 	cl := newClient(t, remoting.ClientOptions{})
@@ -337,7 +338,7 @@ func TestOptions(t *testing.T) {
 
 // Proves that a fault costs the request that meets it, and that one which endangers stored data is not held up.
 func TestPanicInHandler(t *testing.T) {
-	s, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, req *protocol.Command) {
+	s, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
 		if string(req.Body) == "bad" {
 			panic("a fault")
 		}
@@ -366,7 +367,7 @@ func TestPanicInHandler(t *testing.T) {
 
 // Proves that a request which found no connection says so, and one that lost its connection does not.
 func TestNotSent(t *testing.T) {
-	srv, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, _ *protocol.Command) { _ = c.Close() }}})
+	srv, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, _ *codec.Command) { _ = c.Close() }}})
 	cl := newClient(t, remoting.ClientOptions{})
 	_, err := cl.Call(soon(t), addr, request("read, and never answered"))
 	require.ErrorIs(t, err, remoting.ErrClosed)
@@ -382,14 +383,14 @@ func TestNotSent(t *testing.T) {
 // ends, and the next request goes by another one.
 func TestServerIsClosing(t *testing.T) {
 	held := make(chan func(), 1)
-	_, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, req *protocol.Command) {
+	_, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
 		switch string(req.Body) {
 		case "slow":
 			own := req.Clone()
 			held <- func() { echo(c, own); c.Flush() }
 		case "late":
-			resp := protocol.NewResponse(req, protocol.ResponseServiceNotAvailable, "")
-			resp.Add(protocol.ExtClosing, "true")
+			resp := codec.NewResponse(req, protocol.ResponseServiceNotAvailable, "")
+			resp.Add(codec.ExtClosing, "true")
 			c.Reply(req, resp)
 		default:
 			echo(c, req)
@@ -403,7 +404,7 @@ func TestServerIsClosing(t *testing.T) {
 	answer := <-held
 	resp, err := cl.Call(soon(t), addr, request("late"))
 	require.NoError(t, err)
-	require.Empty(t, resp.GetString(protocol.ExtClosing), "it is about this connection")
+	require.Empty(t, resp.GetString(codec.ExtClosing), "it is about this connection")
 	require.ErrorIs(t, old.Start(&remoting.Call{Request: request("no more"), Done: func(*remoting.Call) {}}), remoting.ErrClosed)
 	_, err = cl.Call(soon(t), addr, request("next"))
 	require.NoError(t, err)

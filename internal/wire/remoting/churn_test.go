@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -29,8 +30,8 @@ func TestChurn(t *testing.T) {
 		})
 	}
 	block := make([]byte, 100<<10)
-	answerOne := func(c *remoting.Conn, req *protocol.Command) {
-		resp := protocol.NewResponse(req, protocol.ResponseSuccess, "")
+	answerOne := func(c *remoting.Conn, req *codec.Command) {
+		resp := codec.NewResponse(req, protocol.ResponseSuccess, "")
 		switch req.Opaque % 4 {
 		case 0:
 			echo(c, req)
@@ -48,7 +49,7 @@ func TestChurn(t *testing.T) {
 			c.Flush()
 		}
 	}
-	s, addr := newServer(t, remoting.ServerOptions{MaxUnsentBytes: 256 << 10, Handler: handlerFuncs{serve: func(c *remoting.Conn, req *protocol.Command) {
+	s, addr := newServer(t, remoting.ServerOptions{MaxUnsentBytes: 256 << 10, Handler: handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
 		if req.Opaque%3 == 0 {
 			answerOne(c, req)
 			return

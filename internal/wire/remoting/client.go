@@ -13,7 +13,7 @@ import (
 
 	"rmq/auth"
 	"rmq/internal/server/certs"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // ClientOptions configure a [Client]; the zero value is usable.
@@ -45,7 +45,7 @@ type Dialer interface {
 func (o *ClientOptions) EnsureDefaults() {
 	o.Name = cmp.Or(o.Name, "client")
 	o.Handler = cmp.Or[Handler](o.Handler, refuser{})
-	o.MaxFrameBytes = cmp.Or(o.MaxFrameBytes, protocol.MaxFrameBytes)
+	o.MaxFrameBytes = cmp.Or(o.MaxFrameBytes, codec.MaxFrameBytes)
 	o.DialTimeout = cmp.Or(o.DialTimeout, 3*time.Second)
 	o.CallTimeout = cmp.Or(o.CallTimeout, 3*time.Second)
 	o.IdleTimeout = cmp.Or(o.IdleTimeout, 120*time.Second)
@@ -228,7 +228,7 @@ func (cl *Client) run(c *Conn) error {
 
 // Call is [Conn.Call] on the shared connection to addr. A connection that turned out closed before anything was sent
 // is replaced once.
-func (cl *Client) Call(ctx context.Context, addr string, req *protocol.Command) (*protocol.Command, error) {
+func (cl *Client) Call(ctx context.Context, addr string, req *codec.Command) (*codec.Command, error) {
 	for again := true; ; again = false {
 		c, err := cl.Conn(ctx, addr)
 		if err != nil {
@@ -245,7 +245,7 @@ func (cl *Client) Call(ctx context.Context, addr string, req *protocol.Command) 
 }
 
 // Oneway is [Conn.Oneway] on the shared connection to addr.
-func (cl *Client) Oneway(ctx context.Context, addr string, req *protocol.Command) error {
+func (cl *Client) Oneway(ctx context.Context, addr string, req *codec.Command) error {
 	for again := true; ; again = false {
 		c, err := cl.Conn(ctx, addr)
 		if err != nil {

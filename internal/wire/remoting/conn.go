@@ -10,6 +10,7 @@ import (
 
 	"rmq/internal/base/memory"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -210,7 +211,7 @@ func (c *Conn) Full() bool { return c.unsent.Load() > c.limit() || c.crowded.Loa
 // Begin returns the buffer of frames to be sent, for one or several whole frames to be appended to, and locks the
 // connection until End or EndPayload. In between the caller encodes and does nothing else.
 //
-//	c.End(protocol.AppendCommand(c.Begin(), resp))
+//	c.End(codec.AppendCommand(c.Begin(), resp))
 func (c *Conn) Begin() []byte {
 	c.mu.Lock()
 	return c.outbox().buf
@@ -271,28 +272,28 @@ func (c *Conn) Write(build func(dst []byte) []byte) {
 
 // Reply answers req with resp, which takes req's opaque and header encoding. Nothing is sent if req is one-way. An
 // answer too long for a frame, at which the peer would hang up, becomes a SYSTEM_ERROR with that reason.
-func (c *Conn) Reply(req, resp *protocol.Command) {
+func (c *Conn) Reply(req, resp *codec.Command) {
 	if req.IsOneway() {
 		return
 	}
 	answer(req, resp)
 	dst := c.Begin()
 	at := len(dst)
-	dst = protocol.AppendCommand(dst, resp)
-	if n := len(dst) - at; n > protocol.MaxFrameBytes {
+	dst = codec.AppendCommand(dst, resp)
+	if n := len(dst) - at; n > codec.MaxFrameBytes {
 		dst = appendTooLong(dst[:at], req, n)
 	}
 	c.End(dst)
 }
 
 // appendTooLong appends the error that replaces a response of n bytes.
-func appendTooLong(dst []byte, req *protocol.Command, n int) []byte {
-	remark := fmt.Sprintf("the response has %d bytes, a frame at most %d: ask for less at once", n, protocol.MaxFrameBytes)
-	return protocol.AppendCommand(dst, protocol.NewResponse(req, protocol.ResponseSystemError, remark))
+func appendTooLong(dst []byte, req *codec.Command, n int) []byte {
+	remark := fmt.Sprintf("the response has %d bytes, a frame at most %d: ask for less at once", n, codec.MaxFrameBytes)
+	return codec.AppendCommand(dst, codec.NewResponse(req, protocol.ResponseSystemError, remark))
 }
 
 // answer makes resp the answer to req.
-func answer(req, resp *protocol.Command) {
+func answer(req, resp *codec.Command) {
 	resp.Opaque = req.Opaque
 	resp.Serialize = req.Serialize
 	resp.Flag |= flagResponse

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"rmq/internal/server/health"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
-	"rmq/remoting/protocol"
 )
 
 // Proves that a server without descriptors for clients rejects and counts them, reports that, and still serves nodes and
@@ -50,7 +50,7 @@ func TestConnectionsLeaveDescriptors(t *testing.T) {
 		t.Cleanup(func() { _ = c.Close() })
 		return c
 	}
-	served := func(c *remoting.Client, req *protocol.Command) bool {
+	served := func(c *remoting.Client, req *codec.Command) bool {
 		_, err := c.Call(t.Context(), addr.String(), req.Clone())
 		return err == nil
 	}
@@ -62,10 +62,10 @@ func TestConnectionsLeaveDescriptors(t *testing.T) {
 			files = append(files, f)
 		}
 	}
-	send := protocol.NewRequest(protocol.RequestSendMessageV2)
+	send := codec.NewRequest(codec.RequestSendMessageV2)
 	forwarded := send.Clone()
-	forwarded.Add(protocol.ExtForwardedFor, "127.0.0.1:1")
-	admin := protocol.NewRequest(protocol.RequestGetHealth)
+	forwarded.Add(codec.ExtForwardedFor, "127.0.0.1:1")
+	admin := codec.NewRequest(codec.RequestGetHealth)
 
 	require.Empty(t, health.Descriptors())
 	fillTo(170)

@@ -1,9 +1,9 @@
 package remoting
 
-import "rmq/remoting/protocol"
+import "rmq/internal/wire/codec"
 
 // ReplyPayload is Reply with p for a body; p is released in any case.
-func (c *Conn) ReplyPayload(req, resp *protocol.Command, p Payload) {
+func (c *Conn) ReplyPayload(req, resp *codec.Command, p Payload) {
 	if req.IsOneway() {
 		p.Release()
 		return
@@ -13,5 +13,5 @@ func (c *Conn) ReplyPayload(req, resp *protocol.Command, p Payload) {
 	for _, r := range p.Ranges() {
 		size += r.size()
 	}
-	c.EndPayload(protocol.AppendHead(c.Begin(), resp, size), p)
+	c.EndPayload(codec.AppendHead(c.Begin(), resp, size), p)
 }

@@ -13,25 +13,26 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 
-func frame(req *protocol.Command, opaque int32) []byte {
+func frame(req *codec.Command, opaque int32) []byte {
 	req.Opaque = opaque
-	return protocol.AppendCommand(nil, req)
+	return codec.AppendCommand(nil, req)
 }
 
 // readFrame reads one command off a raw connection.
-func readFrame(t testing.TB, r io.Reader) *protocol.Command {
+func readFrame(t testing.TB, r io.Reader) *codec.Command {
 	var word [4]byte
 	_, err := io.ReadFull(r, word[:])
 	require.NoError(t, err)
 	b := make([]byte, binary.BigEndian.Uint32(word[:]))
 	_, err = io.ReadFull(r, b)
 	require.NoError(t, err)
-	var c protocol.Command
-	require.NoError(t, protocol.ParseCommand(b, &c))
+	var c codec.Command
+	require.NoError(t, codec.ParseCommand(b, &c))
 	return &c
 }
 
@@ -49,7 +50,7 @@ func TestBadFramesClose(t *testing.T) {
 	closed := make(chan error, 1)
 	var served atomic.Int32
 	_, addr := newServer(t, remoting.ServerOptions{MaxFrameBytes: 1 << 20, Handler: handlerFuncs{
-		serve:  func(*remoting.Conn, *protocol.Command) { served.Add(1) },
+		serve:  func(*remoting.Conn, *codec.Command) { served.Add(1) },
 		closed: func(_ *remoting.Conn, err error) { closed <- err },
 	}})
 	word := func(n ...uint32) []byte {
@@ -70,10 +71,10 @@ func TestBadFramesClose(t *testing.T) {
 		{"length negative", word(1<<31, 0), nil, "0x80000000"},
 		{"length over the limit", word(1<<20-3, 0), nil, "4 to 1048572"},
 		{"http", []byte("GET / HTTP/1.1\r\n\r\n"), nil, "not a RocketMQ peer"},
-		{"header above the frame", word(8, 100, 0), protocol.ErrTruncated, "100 bytes announced"},
-		{"serialize type", word(8, 7<<24|4, 0), protocol.ErrMalformed, "serialize type 7"},
-		{"no JSON", append(word(12, 8), "garbage!"...), protocol.ErrMalformed, "object must begin"},
-		{"binary cut", append(word(12, 1<<24|8), "\x00\x0a\x09\x01\xdf\x00\x00\x00"...), protocol.ErrTruncated, "header"},
+		{"header above the frame", word(8, 100, 0), codec.ErrTruncated, "100 bytes announced"},
+		{"serialize type", word(8, 7<<24|4, 0), codec.ErrMalformed, "serialize type 7"},
+		{"no JSON", append(word(12, 8), "garbage!"...), codec.ErrMalformed, "object must begin"},
+		{"binary cut", append(word(12, 1<<24|8), "\x00\x0a\x09\x01\xdf\x00\x00\x00"...), codec.ErrTruncated, "header"},
 		{"TLS", []byte{0x16, 3, 1, 2, 0, 1}, remoting.ErrTLS, "tls.enable=false"},
 		{"truncated, then closed", good[:len(good)-1], io.EOF, "EOF"},
 	} {
@@ -107,7 +108,7 @@ func TestBadFramesClose(t *testing.T) {
 func TestFrameSizes(t *testing.T) {
 	_, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: echo}})
 	cl := newClient(t, remoting.ClientOptions{})
-	for _, n := range []int{0, 1, 4 << 10, 64<<10 - 100, 64 << 10, 64<<10 + 1, 200 << 10, 1 << 20, 8 << 20, protocol.MaxFrameBytes - 200} {
+	for _, n := range []int{0, 1, 4 << 10, 64<<10 - 100, 64 << 10, 64<<10 + 1, 200 << 10, 1 << 20, 8 << 20, codec.MaxFrameBytes - 200} {
 		req := request(strings.Repeat("b", n))
 		resp, err := cl.Call(soon(t), addr, req)
 		require.NoError(t, err, n)
@@ -119,15 +120,15 @@ func TestFrameSizes(t *testing.T) {
 // Proves that frames that are too long for the peer are not sent: a request is refused, an answer says so, and the
 // connection lives on.
 func TestTooLarge(t *testing.T) {
-	_, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, req *protocol.Command) {
-		resp := protocol.NewResponse(req, protocol.ResponseSuccess, "")
-		resp.Body = make([]byte, protocol.MaxFrameBytes)
+	_, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
+		resp := codec.NewResponse(req, protocol.ResponseSuccess, "")
+		resp.Body = make([]byte, codec.MaxFrameBytes)
 		c.Reply(req, resp)
 	}}})
 	cl := newClient(t, remoting.ClientOptions{})
-	_, err := cl.Call(soon(t), addr, request(strings.Repeat("b", protocol.MaxFrameBytes)))
-	require.ErrorIs(t, err, protocol.ErrTooLarge)
-	require.ErrorIs(t, cl.Oneway(soon(t), addr, request(strings.Repeat("b", protocol.MaxFrameBytes))), protocol.ErrTooLarge)
+	_, err := cl.Call(soon(t), addr, request(strings.Repeat("b", codec.MaxFrameBytes)))
+	require.ErrorIs(t, err, codec.ErrTooLarge)
+	require.ErrorIs(t, cl.Oneway(soon(t), addr, request(strings.Repeat("b", codec.MaxFrameBytes))), codec.ErrTooLarge)
 	resp, err := cl.Call(soon(t), addr, request("all of it"))
 	require.NoError(t, err)
 	require.EqualValues(t, protocol.ResponseSystemError, resp.Code)
@@ -190,7 +191,7 @@ func TestOnewayAndUnknown(t *testing.T) {
 		})
 	}
 	got := make(chan string, 1)
-	_, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, req *protocol.Command) {
+	_, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
 		if req.IsOneway() {
 			got <- string(req.Body)
 		}
@@ -211,7 +212,7 @@ func FuzzStream(f *testing.F) {
 		served := make(chan int32, 1<<10)
 		closed := make(chan struct{})
 		s, err := remoting.NewServer(t.Context(), remoting.ServerOptions{MaxFrameBytes: 1 << 16, Handler: handlerFuncs{
-			serve: func(_ *remoting.Conn, req *protocol.Command) {
+			serve: func(_ *remoting.Conn, req *codec.Command) {
 				select {
 				case served <- req.Opaque:
 				default:

@@ -3,6 +3,7 @@ package remoting
 import (
 	"fmt"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -15,7 +16,7 @@ type Handler interface {
 	// Serve must not block on disk, network or another call: slow work belongs to an executor. Its writes to c leave
 	// at the latest when the bytes already read have been served. If it panics the request is answered with
 	// SYSTEM_ERROR, see [Fatal].
-	Serve(c *Conn, req *protocol.Command)
+	Serve(c *Conn, req *codec.Command)
 	// Drained is called when everything read so far has been served. The handler then passes on what Serve has
 	// gathered.
 	Drained(c *Conn)
@@ -29,10 +30,10 @@ type refuser struct{}
 func (refuser) Opened(*Conn)        {}
 func (refuser) Drained(*Conn)       {}
 func (refuser) Closed(*Conn, error) {}
-func (refuser) Serve(c *Conn, req *protocol.Command) {
+func (refuser) Serve(c *Conn, req *codec.Command) {
 	if req.IsOneway() {
 		return
 	}
 	remark := fmt.Sprintf("request type %d not supported", req.Code)
-	c.Reply(req, protocol.NewResponse(req, protocol.ResponseRequestCodeNotSupported, remark))
+	c.Reply(req, codec.NewResponse(req, protocol.ResponseRequestCodeNotSupported, remark))
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
-	"rmq/remoting/protocol"
 )
 
 // inProcess returns a client's connection to a new server in this process.
@@ -34,7 +34,7 @@ func inProcess(t *testing.T, h remoting.Handler) *remoting.Conn {
 func TestLoneCallerServes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		byCaller := map[string]bool{}
-		c := inProcess(t, handlerFuncs{serve: func(c *remoting.Conn, req *protocol.Command) {
+		c := inProcess(t, handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
 			byCaller[string(req.Body)] = bytes.Contains(debug.Stack(), []byte("remoting.(*Conn).Call("))
 			if string(req.Body) != "held" {
 				echo(c, req)
@@ -56,7 +56,7 @@ func TestLoneCallerServes(t *testing.T) {
 func TestInProcessKeepsOrder(t *testing.T) {
 	seed := labtest.Seed(t)
 	var served [3]int // by sender; calls of a handler never overlap
-	c := inProcess(t, handlerFuncs{serve: func(c *remoting.Conn, req *protocol.Command) {
+	c := inProcess(t, handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
 		var sender, n int
 		_, _ = fmt.Sscan(string(req.Body[:12]), &sender, &n) // a failure breaks the order
 		assert.Equal(t, served[sender], n)

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -190,8 +191,8 @@ func TestLargeRequestsTakeTurns(t *testing.T) {
 	const size, peers = 3 << 20, 8
 	_, addr := newServer(t, remoting.ServerOptions{
 		MaxReading: 4 << 20, SlowTimeout: 2 * time.Second, Tick: 10 * time.Millisecond,
-		Handler: handlerFuncs{serve: func(c *remoting.Conn, req *protocol.Command) {
-			c.Reply(req, protocol.NewResponse(req, protocol.ResponseSuccess, ""))
+		Handler: handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
+			c.Reply(req, codec.NewResponse(req, protocol.ResponseSuccess, ""))
 		}},
 	})
 	half := rawDial(t, addr)

@@ -4,6 +4,7 @@ import (
 	"runtime/debug"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -30,7 +31,7 @@ const (
 // Panicked answers req, whose serving has panicked with p, with SYSTEM_ERROR, and logs the stack. A panic of
 // [Handler.Serve] gets here by itself; code that serves requests on other goroutines recovers there. It panics again
 // if p is [Fatal], or if the connection was left locked, between Begin and End: it would hold up everything else.
-func (c *Conn) Panicked(req *protocol.Command, p any) {
+func (c *Conn) Panicked(req *codec.Command, p any) {
 	if _, fatal := p.(Fatal); fatal {
 		panic(p)
 	}
@@ -42,7 +43,7 @@ func (c *Conn) Panicked(req *protocol.Command, p any) {
 	due := n == 1 || now-last >= int64(panicPeriod)
 	if due && c.ep.panicLogged.CompareAndSwap(last, now) {
 		c.ep.log.Error("a request hit a bug in this program and was rejected, others are not affected: please report it",
-			"request", protocol.RequestCode(req.Code),
+			"request", codec.RequestCode(req.Code),
 			"peer", c.remote, "panic", p, "panicsSinceStart", n, "stack", string(debug.Stack()))
 	}
 
@@ -55,11 +56,11 @@ func (c *Conn) Panicked(req *protocol.Command, p any) {
 	c.mu.Unlock()
 
 	const remark = "the request hit a bug in this program; its log has the details"
-	c.Reply(req, protocol.NewResponse(req, protocol.ResponseSystemError, remark))
+	c.Reply(req, codec.NewResponse(req, protocol.ResponseSystemError, remark))
 }
 
 // handle passes req to the handler, and recovers from its panics.
-func (c *Conn) handle(req *protocol.Command) {
+func (c *Conn) handle(req *codec.Command) {
 	defer func() {
 		if p := recover(); p != nil {
 			c.Panicked(req, p)

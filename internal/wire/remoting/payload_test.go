@@ -15,6 +15,7 @@ import (
 
 	"rmq/auth"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -103,8 +104,8 @@ func TestPayloadChoice(t *testing.T) {
 				want = append(want, r.Bytes...)
 			}
 			copiedAtOnce := make(chan bool, 1)
-			s, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, req *protocol.Command) {
-				c.ReplyPayload(req, protocol.NewResponse(req, protocol.ResponseSuccess, ""), p)
+			s, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
+				c.ReplyPayload(req, codec.NewResponse(req, protocol.ResponseSuccess, ""), p)
 				copiedAtOnce <- p.released.Load() == 1
 			}}})
 			resp, err := newClient(t, remoting.ClientOptions{}).Call(soon(t), addr, request("pull"))
@@ -139,13 +140,13 @@ func TestPayloadsInOrder(t *testing.T) {
 				}
 				payloads = append(payloads, p)
 			}
-			o := remoting.ServerOptions{MaxUnsentBytes: 64 << 20, Handler: handlerFuncs{serve: func(c *remoting.Conn, req *protocol.Command) {
+			o := remoting.ServerOptions{MaxUnsentBytes: 64 << 20, Handler: handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
 				if req.Opaque%4 == 3 {
-					c.Reply(req, protocol.NewResponse(req, protocol.ResponseSuccess, "plain"))
+					c.Reply(req, codec.NewResponse(req, protocol.ResponseSuccess, "plain"))
 					payloads[req.Opaque].Release()
 					return
 				}
-				c.ReplyPayload(req, protocol.NewResponse(req, protocol.ResponseSuccess, ""), payloads[req.Opaque])
+				c.ReplyPayload(req, codec.NewResponse(req, protocol.ResponseSuccess, ""), payloads[req.Opaque])
 			}}}
 			s, addr := newServer(t, o)
 			var nc net.Conn
@@ -208,8 +209,8 @@ func TestPayloadShortFile(t *testing.T) {
 		why := make(chan error, 1)
 		p := &payload{ranges: []remoting.Range{{File: file, Len: n}}}
 		_, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{
-			serve: func(c *remoting.Conn, req *protocol.Command) {
-				c.ReplyPayload(req, protocol.NewResponse(req, protocol.ResponseSuccess, ""), p)
+			serve: func(c *remoting.Conn, req *codec.Command) {
+				c.ReplyPayload(req, codec.NewResponse(req, protocol.ResponseSuccess, ""), p)
 			},
 			closed: func(_ *remoting.Conn, err error) { why <- err },
 		}})
@@ -222,7 +223,7 @@ func TestPayloadShortFile(t *testing.T) {
 
 // Proves that the body of a call arrives whole and is released once: copied, gathered, signed, or rejected for its size.
 func TestCallBody(t *testing.T) {
-	data, _ := randomFile(t, protocol.MaxFrameBytes)
+	data, _ := randomFile(t, codec.MaxFrameBytes)
 	_, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: echo}})
 	for _, keys := range []auth.Credentials{{}, {AccessKey: "user", SecretKey: "secret"}} {
 		conn, err := newClient(t, remoting.ClientOptions{Credentials: keys}).Conn(soon(t), addr)
@@ -235,12 +236,12 @@ func TestCallBody(t *testing.T) {
 				Build: func(dst []byte, opaque int32) []byte {
 					req := request("")
 					req.Opaque = opaque
-					return protocol.AppendHead(dst, req, size)
+					return codec.AppendHead(dst, req, size)
 				},
 				Done: func(c *remoting.Call) { same <- c.Err == nil && bytes.Equal(c.Response.Body, data[:size]) },
 			})
 			if size == len(data) {
-				require.ErrorIs(t, err, protocol.ErrTooLarge)
+				require.ErrorIs(t, err, codec.ErrTooLarge)
 			} else {
 				require.NoError(t, err)
 				require.True(t, <-same, "%d bytes", size)

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // run is the life of the connection, on its reader goroutine.
@@ -157,7 +157,7 @@ func (c *Conn) serve() error {
 		}
 
 		frame := b[4 : 4+n : 4+n]
-		if err := protocol.ParseCommand(frame, &in.req); err != nil {
+		if err := codec.ParseCommand(frame, &in.req); err != nil {
 			return &FrameError{Peer: c.remote, Length: n, Limit: c.ep.maxFrame, Err: err}
 		}
 		in.start += 4 + n

@@ -10,8 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
-	"rmq/remoting/protocol"
 )
 
 func sendRaw(t *testing.T, nc net.Conn, body string) {
@@ -43,7 +43,7 @@ func TestEndWithLastBytes(t *testing.T) {
 	} {
 		served, proceed, why := make(chan string, 3), make(chan struct{}, 3), make(chan error, 1)
 		_, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{
-			serve: func(_ *remoting.Conn, req *protocol.Command) {
+			serve: func(_ *remoting.Conn, req *codec.Command) {
 				served <- string(req.Body)
 				<-proceed
 			},
@@ -75,7 +75,7 @@ func TestEndWithLastBytes(t *testing.T) {
 func TestCloseInsideHandler(t *testing.T) {
 	seen, why := make(chan struct{}), make(chan error, 1)
 	_, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{
-		serve: func(c *remoting.Conn, req *protocol.Command) {
+		serve: func(c *remoting.Conn, req *codec.Command) {
 			if echo(c, req); string(req.Body) == "close" {
 				_ = c.Close()
 				<-seen

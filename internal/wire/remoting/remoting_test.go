@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -18,7 +19,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // handlerFuncs is a Handler of funcs; nil ones do nothing.
 type handlerFuncs struct {
 	opened  func(c *remoting.Conn)
-	serve   func(c *remoting.Conn, req *protocol.Command)
+	serve   func(c *remoting.Conn, req *codec.Command)
 	drained func(c *remoting.Conn)
 	closed  func(c *remoting.Conn, err error)
 }
@@ -29,7 +30,7 @@ func (h handlerFuncs) Opened(c *remoting.Conn) {
 	}
 }
 
-func (h handlerFuncs) Serve(c *remoting.Conn, req *protocol.Command) {
+func (h handlerFuncs) Serve(c *remoting.Conn, req *codec.Command) {
 	if h.serve != nil {
 		h.serve(c, req)
 	}
@@ -48,8 +49,8 @@ func (h handlerFuncs) Closed(c *remoting.Conn, err error) {
 }
 
 // echo answers with the request's body.
-func echo(c *remoting.Conn, req *protocol.Command) {
-	resp := protocol.NewResponse(req, protocol.ResponseSuccess, "")
+func echo(c *remoting.Conn, req *codec.Command) {
+	resp := codec.NewResponse(req, protocol.ResponseSuccess, "")
 	resp.Body = req.Body
 	c.Reply(req, resp)
 }
@@ -78,8 +79,8 @@ func soon(t testing.TB) context.Context {
 	return ctx
 }
 
-func request(body string) *protocol.Command {
-	req := protocol.NewRequest(protocol.RequestSendMessage)
+func request(body string) *codec.Command {
+	req := codec.NewRequest(codec.RequestSendMessage)
 	req.Body = []byte(body)
 	return req
 }

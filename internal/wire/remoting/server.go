@@ -16,7 +16,7 @@ import (
 	"rmq/internal/base/host"
 	"rmq/internal/base/memory"
 	"rmq/internal/server/certs"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // ServerOptions configure a [Server]. The zero value, with a Handler, suits a broker.
@@ -45,7 +45,7 @@ type ServerOptions struct {
 func (o *ServerOptions) EnsureDefaults() {
 	o.Name = cmp.Or(o.Name, "server")
 	o.Handler = cmp.Or[Handler](o.Handler, refuser{})
-	o.MaxFrameBytes = cmp.Or(o.MaxFrameBytes, protocol.MaxFrameBytes)
+	o.MaxFrameBytes = cmp.Or(o.MaxFrameBytes, codec.MaxFrameBytes)
 	o.MaxUnsentBytes = cmp.Or(o.MaxUnsentBytes, 16<<20)
 	o.MaxUnsentAll = cmp.Or(o.MaxUnsentAll, 64<<20)
 	o.MaxReading = cmp.Or(o.MaxReading, 64<<20)
@@ -79,8 +79,8 @@ func (o *ServerOptions) checkTLS() error {
 }
 
 func checkFrame(n int) error {
-	if n < 8 || n > protocol.MaxFrameBytes {
-		return fmt.Errorf("MaxFrameBytes is %d: peers accept 8 to %d", n, protocol.MaxFrameBytes)
+	if n < 8 || n > codec.MaxFrameBytes {
+		return fmt.Errorf("MaxFrameBytes is %d: peers accept 8 to %d", n, codec.MaxFrameBytes)
 	}
 	return nil
 }

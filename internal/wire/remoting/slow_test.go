@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -22,9 +23,9 @@ func TestSlowReaderIsHeld(t *testing.T) {
 	const limit, size, n = 1 << 20, 64 << 10, 1000
 	body := make([]byte, size)
 	var served atomic.Int64
-	s, addr := newServer(t, remoting.ServerOptions{MaxUnsentBytes: limit, Handler: handlerFuncs{serve: func(c *remoting.Conn, req *protocol.Command) {
+	s, addr := newServer(t, remoting.ServerOptions{MaxUnsentBytes: limit, Handler: handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
 		served.Add(1)
-		resp := protocol.NewResponse(req, protocol.ResponseSuccess, "")
+		resp := codec.NewResponse(req, protocol.ResponseSuccess, "")
 		resp.Body = body
 		c.Reply(req, resp)
 	}}})
@@ -139,13 +140,13 @@ func TestFloodIsCut(t *testing.T) {
 		c.Write(func(dst []byte) []byte { return append(dst, chunk...) })
 	}
 	require.ErrorIs(t, <-why, remoting.ErrSlowPeer)
-	require.LessOrEqual(t, c.Unsent(), int64(4<<20+protocol.MaxFrameBytes+1<<20))
+	require.LessOrEqual(t, c.Unsent(), int64(4<<20+codec.MaxFrameBytes+1<<20))
 }
 
 // Proves that a client that asks more than the server reads gets ErrBusy, and goes on when the server does.
 func TestBusy(t *testing.T) {
 	gate := make(chan struct{})
-	_, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, req *protocol.Command) {
+	_, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
 		<-gate
 		req.Body = nil
 		echo(c, req)
@@ -181,9 +182,9 @@ func TestSlowReadersTogether(t *testing.T) {
 	const all, peers, size, n = 4 << 20, 32, 128 << 10, 100
 	body := make([]byte, size)
 	var served, full atomic.Int64
-	s, addr := newServer(t, remoting.ServerOptions{MaxUnsentAll: all, Handler: handlerFuncs{serve: func(c *remoting.Conn, req *protocol.Command) {
+	s, addr := newServer(t, remoting.ServerOptions{MaxUnsentAll: all, Handler: handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
 		served.Add(1)
-		resp := protocol.NewResponse(req, protocol.ResponseSuccess, "")
+		resp := codec.NewResponse(req, protocol.ResponseSuccess, "")
 		resp.Body = body
 		c.Reply(req, resp)
 		if c.Full() {

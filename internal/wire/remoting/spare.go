@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"rmq/internal/base/memory"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -45,25 +46,25 @@ func (e *endpoint) dropSpare(c *Conn) {
 }
 
 // serves reports whether a spare connection may send req, and records its use.
-func (s *spare) serves(req *protocol.Command, now int64) bool {
+func (s *spare) serves(req *codec.Command, now int64) bool {
 	s.used.Store(now + 1)
-	switch protocol.RequestCode(req.Code) {
-	case protocol.RequestSendMessage,
-		protocol.RequestSendMessageV2,
-		protocol.RequestSendBatchMessage,
-		protocol.RequestPullMessage,
-		protocol.RequestLitePullMessage,
-		protocol.RequestPopMessage,
-		protocol.RequestHeartBeat:
-		return req.GetString(protocol.ExtForwardedFor) != ""
+	switch codec.RequestCode(req.Code) {
+	case codec.RequestSendMessage,
+		codec.RequestSendMessageV2,
+		codec.RequestSendBatchMessage,
+		codec.RequestPullMessage,
+		codec.RequestLitePullMessage,
+		codec.RequestPopMessage,
+		codec.RequestHeartBeat:
+		return req.GetString(codec.ExtForwardedFor) != ""
 	}
 	return true
 }
 
 // rejectUse ends a spare connection that has begun to produce or consume. If memory is short, the client is told so first.
-func (c *Conn) rejectUse(req *protocol.Command) error {
+func (c *Conn) rejectUse(req *codec.Command) error {
 	if errors.As(c.spare.shortage, new(*memory.LackError)) {
-		c.Reply(req, protocol.NewResponse(req, protocol.ResponseSystemBusy, "[OVERLOAD]"+c.spare.shortage.Error()))
+		c.Reply(req, codec.NewResponse(req, protocol.ResponseSystemBusy, "[OVERLOAD]"+c.spare.shortage.Error()))
 		c.rest()
 	}
 	return c.rejectSpare()

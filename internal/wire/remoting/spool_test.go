@@ -18,6 +18,7 @@ import (
 	budget "rmq/internal/base/memory"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/server/certs/certtest"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -67,8 +68,8 @@ func TestPausedUploads(t *testing.T) {
 	for _, room := range []int64{64 << 20, 256 << 10} {
 		t.Run(fmt.Sprint(room), func(t *testing.T) {
 			b := smallBudget(t, room)
-			conns, addr := rawPeers(t, 8, remoting.ServerOptions{Memory: b, Handler: handlerFuncs{serve: func(c *remoting.Conn, req *protocol.Command) {
-				c.Reply(req, protocol.NewResponse(req, protocol.ResponseSuccess, fmt.Sprint(len(req.Body), bytes.HasPrefix(text, req.Body))))
+			conns, addr := rawPeers(t, 8, remoting.ServerOptions{Memory: b, Handler: handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
+				c.Reply(req, codec.NewResponse(req, protocol.ResponseSuccess, fmt.Sprint(len(req.Body), bytes.HasPrefix(text, req.Body))))
 			}}})
 			sizes := []int{len(text), 10, 40 << 10, 200 << 10}
 			var frames []byte
@@ -117,9 +118,9 @@ func TestPausedReaders(t *testing.T) {
 	text, _ := randomFile(t, 400<<10)
 	b := smallBudget(t, 64<<20)
 	const each = 6
-	conns, addr := rawPeers(t, 8, remoting.ServerOptions{Memory: b, Handler: handlerFuncs{serve: func(c *remoting.Conn, req *protocol.Command) {
+	conns, addr := rawPeers(t, 8, remoting.ServerOptions{Memory: b, Handler: handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
 		for i := range each {
-			resp := protocol.NewResponse(req, protocol.ResponseSuccess, "")
+			resp := codec.NewResponse(req, protocol.ResponseSuccess, "")
 			switch body := text[i:]; i % 3 {
 			case 0:
 				c.ReplyBorrowed(req, resp, pieces(body, 3))
@@ -160,7 +161,7 @@ func TestPausedReaders(t *testing.T) {
 func TestNoMemoryForClients(t *testing.T) {
 	b := smallBudget(t, 0)
 	_, addr := newServer(t, remoting.ServerOptions{Memory: b, Handler: handlerFuncs{serve: echo}})
-	send := func(cl *remoting.Client, req *protocol.Command) error {
+	send := func(cl *remoting.Client, req *codec.Command) error {
 		resp, err := cl.Call(soon(t), addr, req)
 		require.NoError(t, err)
 		return resp.Err()
@@ -169,7 +170,7 @@ func TestNoMemoryForClients(t *testing.T) {
 	require.NoError(t, send(early, request("a")))
 	b.SetState(int64(b.Limit))
 	require.NoError(t, send(early, request("b")))
-	require.NoError(t, send(late, protocol.NewRequest(protocol.RequestGetHealth)))
+	require.NoError(t, send(late, codec.NewRequest(codec.RequestGetHealth)))
 	labtest.NeedsTuned(t) // elsewhere the close may come before the response
 	require.ErrorContains(t, send(late, request("c")), "no memory for further clients")
 }

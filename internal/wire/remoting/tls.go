@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"rmq/internal/server/certs"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -69,18 +70,18 @@ const turnOn = "--tls of mqadmin and rmqbench, useTLS=true of brokers, tls.enabl
 // refusePlain sends the client the reason why its connection ends. Java clients log the frame, [Client] makes an
 // error of it.
 func (c *Conn) refusePlain() {
-	resp := protocol.NewResponse(&protocol.Command{Opaque: refusal}, protocol.ResponseNoPermission,
+	resp := codec.NewResponse(&codec.Command{Opaque: refusal}, protocol.ResponseNoPermission,
 		"this port speaks only TLS: turn it on with "+turnOn)
 	resp.Flag |= flagResponse
 	o := getOutbox()
 	defer o.release()
-	o.buf = protocol.AppendCommand(o.buf, resp)
+	o.buf = codec.AppendCommand(o.buf, resp)
 	_, isTCP := c.tr.(*socket)
 	_, _ = c.tr.write(o, isTCP) // an empty socket has room for it; the connection ends either way
 }
 
 // refused returns the reason in a frame of refusePlain, nil for any other answer.
-func refused(resp *protocol.Command) error {
+func refused(resp *codec.Command) error {
 	if resp.Opaque != refusal || protocol.ResponseCode(resp.Code) != protocol.ResponseNoPermission {
 		return nil
 	}

@@ -21,6 +21,7 @@ import (
 
 	"rmq/internal/server/certs"
 	"rmq/internal/server/certs/certtest"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -43,12 +44,12 @@ func parties(t testing.TB, ca *certtest.CA, log *slog.Logger) (server, client *t
 func TestTLSAndPlainOnOnePort(t *testing.T) {
 	server, client := parties(t, certtest.NewCA(t), nil)
 	text, f := randomFile(t, 300_000)
-	_, addr := newServer(t, remoting.ServerOptions{TLS: server, Handler: handlerFuncs{serve: func(c *remoting.Conn, req *protocol.Command) {
+	_, addr := newServer(t, remoting.ServerOptions{TLS: server, Handler: handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
 		if string(req.Body) != "file" {
 			echo(c, req)
 			return
 		}
-		c.ReplyPayload(req, protocol.NewResponse(req, protocol.ResponseSuccess, ""), &payload{ranges: []remoting.Range{{File: f, Len: len(text)}, {Bytes: text[:100]}}})
+		c.ReplyPayload(req, codec.NewResponse(req, protocol.ResponseSuccess, ""), &payload{ranges: []remoting.Range{{File: f, Len: len(text)}, {Bytes: text[:100]}}})
 	}}})
 	var wg sync.WaitGroup
 	for _, config := range []*tls.Config{nil, client} {
@@ -82,7 +83,7 @@ func TestTLSRefusals(t *testing.T) {
 	closed := make(chan error, 8)
 	log := make(logLines, 8)
 	o := remoting.ServerOptions{TLS: server, RequireTLS: true, Logger: slog.New(slog.NewTextHandler(log, nil)), Handler: handlerFuncs{
-		serve:  func(*remoting.Conn, *protocol.Command) { served.Add(1) },
+		serve:  func(*remoting.Conn, *codec.Command) { served.Add(1) },
 		closed: func(_ *remoting.Conn, err error) { closed <- err },
 	}}
 	_, addr := newServer(t, o)
@@ -130,7 +131,7 @@ func TestTLSBadCertificates(t *testing.T) {
 			require.NoError(t, err)
 			closed := make(chan error, 1)
 			_, addr := newServer(t, remoting.ServerOptions{TLS: server, Handler: handlerFuncs{
-				serve:  func(*remoting.Conn, *protocol.Command) { t.Error("served") },
+				serve:  func(*remoting.Conn, *codec.Command) { t.Error("served") },
 				closed: func(_ *remoting.Conn, err error) { closed <- err },
 			}})
 			_, err = newClient(t, remoting.ClientOptions{TLS: client}).Call(soon(t), addr, request("x"))
@@ -248,7 +249,7 @@ func TestTLSServerSpeaksFirst(t *testing.T) {
 		}
 	}}})
 	got := make(chan string, 1)
-	cl := newClient(t, remoting.ClientOptions{TLS: client, Handler: handlerFuncs{serve: func(_ *remoting.Conn, req *protocol.Command) { got <- string(req.Body) }}})
+	cl := newClient(t, remoting.ClientOptions{TLS: client, Handler: handlerFuncs{serve: func(_ *remoting.Conn, req *codec.Command) { got <- string(req.Body) }}})
 	_, err := cl.Conn(soon(t), addr)
 	require.NoError(t, err)
 	select {
@@ -264,7 +265,7 @@ func TestTLSServerSpeaksFirst(t *testing.T) {
 func TestTLSNewKeys(t *testing.T) {
 	server, client := parties(t, certtest.NewCA(t), nil)
 	unsent := make(chan int64, 1)
-	_, addr := newServer(t, remoting.ServerOptions{TLS: server, Handler: handlerFuncs{serve: func(c *remoting.Conn, req *protocol.Command) {
+	_, addr := newServer(t, remoting.ServerOptions{TLS: server, Handler: handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
 		unsent <- c.Unsent()
 		echo(c, req)
 	}}})

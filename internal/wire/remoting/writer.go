@@ -5,7 +5,7 @@ import (
 	"math"
 	"runtime"
 
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 const (
@@ -58,7 +58,7 @@ func (c *Conn) kick() {
 	if wake {
 		c.inFlusher = true
 	}
-	lost := c.unsent.Load() > lostFactor*c.ep.maxUnsent+protocol.MaxFrameBytes
+	lost := c.unsent.Load() > lostFactor*c.ep.maxUnsent+codec.MaxFrameBytes
 	c.mu.Unlock()
 	if wake {
 		c.ep.flusher.push(c)

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting/protocol"
 )
 
 // This file is built in the tree of the first release too, so it spells out the requests that later ones have added.
@@ -71,7 +71,7 @@ func (w *writer) useFeatures(ctx context.Context, leader string, e *Expected, st
 		return err
 	}
 	defer func() { _ = cl.Close() }()
-	s := &session{addr: leader, invoke: func(req *protocol.Command) (*protocol.Command, error) {
+	s := &session{addr: leader, invoke: func(req *codec.Command) (*codec.Command, error) {
 		return cl.Call(ctx, leader, req)
 	}}
 	for _, f := range w.has() {
@@ -95,13 +95,13 @@ type step func(ctx context.Context, s *session) error
 // session sends requests until the first one fails.
 type session struct {
 	addr   string
-	invoke func(req *protocol.Command) (*protocol.Command, error)
+	invoke func(req *codec.Command) (*codec.Command, error)
 	err    error
 }
 
 // call sends a request. fields has NAME=VALUE, separated by blanks; · is a blank in a value.
-func (s *session) call(code protocol.RequestCode, body, fields string) *protocol.Command {
-	req := protocol.NewRequest(code)
+func (s *session) call(code codec.RequestCode, body, fields string) *codec.Command {
+	req := codec.NewRequest(code)
 	req.Body = []byte(body)
 	for field := range strings.FieldsSeq(fields) {
 		name, value, _ := strings.Cut(field, "=")
@@ -124,13 +124,13 @@ func (s *session) call(code protocol.RequestCode, body, fields string) *protocol
 // topic creates a topic with one queue.
 func (s *session) topic(name, more string) {
 	const fields = " defaultTopic=TBW102 readQueueNums=1 writeQueueNums=1 perm=6 topicFilterType=SINGLE_TAG order=false "
-	s.call(protocol.RequestUpdateAndCreateTopic, "", "topic="+name+fields+more)
+	s.call(codec.RequestUpdateAndCreateTopic, "", "topic="+name+fields+more)
 }
 
 // send stores a message with one property.
 func (s *session) send(topic, body, name, value string) {
 	props := message.AppendProperty([]byte(nil), name, value)
-	s.call(protocol.RequestSendMessageV2, body, "a=Writers b="+topic+" c=TBW102 d=1 e=0 f=0 g=1 h=0 i="+string(props))
+	s.call(codec.RequestSendMessageV2, body, "a=Writers b="+topic+" c=TBW102 d=1 e=0 f=0 g=1 h=0 i="+string(props))
 }
 
 // decades is a time, in ms, that does not pass while the samples are in use.
@@ -168,7 +168,7 @@ func (s *session) pop() {
 func (s *session) lite() {
 	const popLite, subscribe = 200070, 200071
 	s.topic("Chats", "attributes=+message.type=LITE")
-	s.call(protocol.RequestUpdateAndCreateSubscriptionGroup,
+	s.call(codec.RequestUpdateAndCreateSubscriptionGroup,
 		`{"groupName":"Chatters","consumeEnable":true,"retryMaxTimes":16,"attributes":{"+lite.bind.topic":"Chats"}}`, "")
 	s.call(subscribe,
 		`{"subscriptionSet":[{"action":"PARTIAL_ADD","clientId":"c1","group":"Chatters","topic":"Chats","liteTopicSet":["a"]}]}`, "")
@@ -191,7 +191,7 @@ func (s *session) deleted() {
 	for _, topic := range []string{"Deleted", "Recreated"} {
 		s.topic(topic, "")
 		s.send(topic, "old", "KEYS", "old")
-		s.call(protocol.RequestDeleteTopicInBroker, "", "topic="+topic)
+		s.call(codec.RequestDeleteTopicInBroker, "", "topic="+topic)
 	}
 	s.topic("Recreated", "")
 	s.send("Recreated", "new", "KEYS", "new")
@@ -201,7 +201,7 @@ func (s *session) deleted() {
 func (s *session) quotas() {
 	const createUser = 3001
 	s.topic("Limited", "attributes=+quota.send.messages=100,+quota.send.bytes=1MiB")
-	s.call(protocol.RequestUpdateAndCreateSubscriptionGroup,
+	s.call(codec.RequestUpdateAndCreateSubscriptionGroup,
 		`{"groupName":"Limited","consumeEnable":true,"attributes":{"+quota.receive.messages":"200","+quota.receive.bytes":"2MiB"}}`, "")
 	const ofUser = "+quota.send.messages=300,+quota.send.bytes=3MiB,+quota.receive.messages=400,+quota.receive.bytes=4096"
 	s.call(createUser, `{"username":"Limited","password":"87654321","userType":"Normal","attributes":"`+ofUser+`"}`,
@@ -209,7 +209,7 @@ func (s *session) quotas() {
 }
 
 // acknowledge acknowledges the message at offset of the answer to a pop from the start of queue 0.
-func (s *session) acknowledge(fields string, popped *protocol.Command, offset int) {
+func (s *session) acknowledge(fields string, popped *codec.Command, offset int) {
 	const ack = 200051
 	receipt := fmt.Sprintf("0 %s %s %s 0 Sample 0 %d",
 		popped.GetString("popTime"), popped.GetString("invisibleTime"), popped.GetString("reviveQid"), offset)

@@ -19,6 +19,7 @@ import (
 	"rmq/client"
 	"rmq/internal/base/run"
 	"rmq/internal/lab/ledger"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -168,7 +169,7 @@ func popAll(ctx context.Context, admin *client.Admin, a *audit) error {
 
 // pop pops once. It ignores errors, after which the messages must come again.
 func pop(ctx context.Context, admin *client.Admin, a *audit, broker, addr string) {
-	resp, err := admin.Invoke(ctx, addr, protocol.RequestPopMessage, &protocol.PopMessageHeader{
+	resp, err := codec.Invoke(ctx, admin, addr, codec.RequestPopMessage, &codec.PopMessageHeader{
 		ConsumerGroup: popGroup,
 		Topic:         topic,
 		QueueID:       -1,
@@ -176,8 +177,8 @@ func pop(ctx context.Context, admin *client.Admin, a *audit, broker, addr string
 		InvisibleTime: delay.Milliseconds(),
 		InitMode:      0, // from the first message
 	}, nil)
-	var h protocol.PopMessageResponse
-	if err != nil || resp.Err() != nil || protocol.DecodeExt(resp, &h) != nil {
+	var h codec.PopMessageResponse
+	if err != nil || resp.Err() != nil || codec.DecodeExt(resp, &h) != nil {
 		return
 	}
 	msgs, _ := client.DecodeMessages(resp.Body, broker)
@@ -188,7 +189,7 @@ func pop(ctx context.Context, admin *client.Admin, a *audit, broker, addr string
 			continue
 		}
 		acks.Go("one", func(ctx context.Context) error {
-			resp, err := admin.Invoke(ctx, addr, protocol.RequestAckMessage, &protocol.AckMessageHeader{
+			resp, err := codec.Invoke(ctx, admin, addr, codec.RequestAckMessage, &codec.AckMessageHeader{
 				ConsumerGroup: popGroup,
 				Topic:         topic,
 				QueueID:       m.Queue.QueueID,

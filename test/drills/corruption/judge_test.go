@@ -19,6 +19,7 @@ import (
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/fault"
 	"rmq/internal/lab/ledger"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -199,8 +200,8 @@ func (x *run) absent(got ledger.Found, wanted func(*entry) bool) error {
 func (x *run) pull(topic, tag string, offset int64, got ledger.Found) int64 {
 	x.until("the end of "+topic, func() error {
 		for {
-			resp, err := x.call(x.lead, protocol.RequestPullMessage, nil, "consumerGroup", pullGroup, "topic", topic,
-				"queueId", 0, "queueOffset", offset, "maxMsgNums", 32, "sysFlag", protocol.PullSubscription,
+			resp, err := x.call(x.lead, codec.RequestPullMessage, nil, "consumerGroup", pullGroup, "topic", topic,
+				"queueId", 0, "queueOffset", offset, "maxMsgNums", 32, "sysFlag", codec.PullSubscription,
 				"commitOffset", 0, "suspendTimeoutMillis", 0, "subscription", tag, "subVersion", 0)
 			switch protocol.ResponseCode(resp.Code) {
 			case protocol.ResponseSuccess:
@@ -253,7 +254,7 @@ func (x *run) readKeys() {
 			continue
 		}
 		x.until("the key of "+e.ID, func() error {
-			resp, err := x.call(x.lead, protocol.RequestQueryMessage, nil, "topic", plainTopic, "key", "k"+e.ID,
+			resp, err := x.call(x.lead, codec.RequestQueryMessage, nil, "topic", plainTopic, "key", "k"+e.ID,
 				"maxNum", 32, "beginTimestamp", 0, "endTimestamp", time.Now().Add(time.Hour).UnixMilli())
 			if err != nil {
 				return errors.Join(err, x.findLeader(nil)) // only the leader responds, and a busy machine has elections
@@ -315,7 +316,7 @@ func (x *run) readLater() {
 
 // readMetadata compares the tables with what changeMetadata and commit have left.
 func (x *run) readMetadata() {
-	check := func(table int32, code protocol.RequestCode, gone string, there ...string) {
+	check := func(table int32, code codec.RequestCode, gone string, there ...string) {
 		text := string(x.ask(code, nil).Body)
 		if strings.Contains(text, strconv.Quote(gone)) {
 			x.excuse(table, "%v has %s again", code, gone)
@@ -326,13 +327,13 @@ func (x *run) readMetadata() {
 			}
 		}
 	}
-	check(topicsTable, protocol.RequestGetAllTopicConfig, "Gone", "New", plainTopic, popTopic, liteTopic, laterTopic)
-	check(groupsTable, protocol.RequestGetAllSubscriptionGroupConfig, "Gone", "New", pullGroup, popGroup, liteGroup)
-	check(usersTable, protocol.RequestAuthListUser, "gone", "new")
-	check(modesTable, protocol.RequestGetAllMessageRequestMode, "PULL", "POP")
+	check(topicsTable, codec.RequestGetAllTopicConfig, "Gone", "New", plainTopic, popTopic, liteTopic, laterTopic)
+	check(groupsTable, codec.RequestGetAllSubscriptionGroupConfig, "Gone", "New", pullGroup, popGroup, liteGroup)
+	check(usersTable, codec.RequestAuthListUser, "gone", "new")
+	check(modesTable, codec.RequestGetAllMessageRequestMode, "PULL", "POP")
 
-	var offsets protocol.ConsumerOffsetWrapper
-	must(protocol.DecodeBody(x.ask(protocol.RequestGetAllConsumerOffset, nil).Body, &offsets))
+	var offsets codec.ConsumerOffsetWrapper
+	must(codec.DecodeBody(x.ask(codec.RequestGetAllConsumerOffset, nil).Body, &offsets))
 	switch got, want := offsets.OffsetTable[plainTopic+"@"+pullGroup][0], x.book.committed; {
 	case got > want:
 		failf("the offset of %s is %d, ahead of %d", pullGroup, got, want)
@@ -349,7 +350,7 @@ func (x *run) scrub() {
 		x.until("the scrubber of "+n.ID, func() error {
 			if asked == 0 {
 				now := time.Now().UnixMilli()
-				if _, err := x.call(n, protocol.RequestScrub, nil); err != nil {
+				if _, err := x.call(n, codec.RequestScrub, nil); err != nil {
 					return err
 				}
 				asked = now
@@ -358,8 +359,8 @@ func (x *run) scrub() {
 			if err != nil {
 				return err
 			}
-			var s protocol.ScrubStatus
-			must(json.Unmarshal([]byte(info[protocol.ScrubKey]), &s))
+			var s codec.ScrubStatus
+			must(json.Unmarshal([]byte(info[codec.ScrubKey]), &s))
 			if s.Last.Began < asked {
 				return errors.New("its cycle does not end")
 			}

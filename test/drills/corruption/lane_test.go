@@ -21,8 +21,8 @@ import (
 	"rmq/internal/disk/evidence"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/fault"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
-	"rmq/remoting/protocol"
 	"rmq/replication"
 )
 
@@ -407,11 +407,11 @@ func (x *run) giveLead(n *cluster.Node) {
 			if x.Spec.Mode().TakesOver {
 				peer = "" // its partner
 			}
-			_, err := x.call(x.lead, protocol.RequestTransferLeader, nil, "peer", peer)
+			_, err := x.call(x.lead, codec.RequestTransferLeader, nil, "peer", peer)
 			return errors.Join(err, x.findLeader(n))
 		}
 		must(x.lead.Stop(patience))
-		_, err := x.call(n, protocol.RequestPromoteReplica, nil)
+		_, err := x.call(n, codec.RequestPromoteReplica, nil)
 		x.note("promoted: %v", err)
 		x.startAll(x.lead)
 		return errors.Join(err, x.findLeader(n))
@@ -459,8 +459,8 @@ func (x *run) until(what string, f func() error) {
 }
 
 // call sends a request with pairs of header fields. An answer other than SUCCESS is returned with its error.
-func (x *run) call(n *cluster.Node, code protocol.RequestCode, body []byte, fields ...any) (*protocol.Command, error) {
-	req := protocol.NewRequest(code)
+func (x *run) call(n *cluster.Node, code codec.RequestCode, body []byte, fields ...any) (*codec.Command, error) {
+	req := codec.NewRequest(code)
 	for i := 0; i < len(fields); i += 2 {
 		req.Add(fmt.Sprint(fields[i]), fmt.Sprint(fields[i+1]))
 	}
@@ -469,13 +469,13 @@ func (x *run) call(n *cluster.Node, code protocol.RequestCode, body []byte, fiel
 	defer cancel()
 	resp, err := x.wire.Call(ctx, n.Addr, req)
 	if err != nil {
-		return &protocol.Command{Code: -1}, err
+		return &codec.Command{Code: -1}, err
 	}
 	return resp, resp.Err()
 }
 
 // ask repeats a request to the leader until it succeeds. Only for requests that may be executed twice.
-func (x *run) ask(code protocol.RequestCode, body []byte, fields ...any) (resp *protocol.Command) {
+func (x *run) ask(code codec.RequestCode, body []byte, fields ...any) (resp *codec.Command) {
 	x.until(fmt.Sprint(code, fields), func() (err error) {
 		if resp, err = x.call(x.lead, code, body, fields...); err != nil {
 			x.followLead()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"rmq/internal/lab/ledger"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -70,13 +71,13 @@ func (b *book) find(r *message.Record) *entry {
 }
 
 func (x *run) createTopic(name, attributes string) {
-	x.ask(protocol.RequestUpdateAndCreateTopic, nil, "topic", name, "defaultTopic", "TBW102", "readQueueNums", 1,
+	x.ask(codec.RequestUpdateAndCreateTopic, nil, "topic", name, "defaultTopic", "TBW102", "readQueueNums", 1,
 		"writeQueueNums", 1, "perm", 6, "topicFilterType", "SINGLE_TAG", "topicSysFlag", 0, "order", false,
 		"attributes", attributes)
 }
 
 func (x *run) createGroup(name, more string) {
-	x.ask(protocol.RequestUpdateAndCreateSubscriptionGroup, fmt.Appendf(nil, `{"groupName":%q%s}`, name, more))
+	x.ask(codec.RequestUpdateAndCreateSubscriptionGroup, fmt.Appendf(nil, `{"groupName":%q%s}`, name, more))
 }
 
 // createMetadata fills every table that has a file.
@@ -91,7 +92,7 @@ func (x *run) createMetadata() {
 	x.createGroup(liteGroup, `,"attributes":{"+lite.bind.topic":"`+liteTopic+`"}`)
 	x.createUser("gone")
 	x.setMode("PULL")
-	x.ask(protocol.RequestLockBatchMQ, fmt.Appendf(nil,
+	x.ask(codec.RequestLockBatchMQ, fmt.Appendf(nil,
 		`{"consumerGroup":%q,"clientId":"c","mqSet":[{"topic":%q,"brokerName":"broker-a","queueId":0}]}`,
 		pullGroup, plainTopic))
 
@@ -121,25 +122,25 @@ func (x *run) changeMetadata() {
 	x.createGroup("New", "")
 	x.createUser("new")
 	x.setMode("POP")
-	x.ask(protocol.RequestDeleteTopicInBroker, nil, "topic", "Gone")
-	x.ask(protocol.RequestDeleteSubscriptionGroup, nil, "groupName", "Gone")
-	x.ask(protocol.RequestAuthDeleteUser, nil, "username", "gone")
+	x.ask(codec.RequestDeleteTopicInBroker, nil, "topic", "Gone")
+	x.ask(codec.RequestDeleteSubscriptionGroup, nil, "groupName", "Gone")
+	x.ask(codec.RequestAuthDeleteUser, nil, "username", "gone")
 }
 
 func (x *run) createUser(name string) {
 	body := fmt.Appendf(nil, `{"username":%q,"password":"a-long-password","userType":"Normal"}`, name)
-	x.ask(protocol.RequestAuthCreateUser, body, "username", name)
+	x.ask(codec.RequestAuthCreateUser, body, "username", name)
 }
 
 func (x *run) setMode(mode string) {
-	x.ask(protocol.RequestSetMessageRequestMode,
+	x.ask(codec.RequestSetMessageRequestMode,
 		fmt.Appendf(nil, `{"topic":%q,"consumerGroup":%q,"mode":%q,"popShareQueueNum":0}`, popTopic, popGroup, mode))
 }
 
 // commit moves the offset of pullGroup.
 func (x *run) commit() {
 	x.book.committed += 17
-	x.ask(protocol.RequestUpdateConsumerOffset, nil,
+	x.ask(codec.RequestUpdateConsumerOffset, nil,
 		"consumerGroup", pullGroup, "topic", plainTopic, "queueId", 0, "commitOffset", x.book.committed)
 }
 
@@ -201,7 +202,7 @@ func (x *run) send(topic string, flag message.SysFlag, props ...string) (e *entr
 			p = message.AppendProperty(p, pair[0], pair[1])
 		}
 
-		resp, err := x.call(x.lead, protocol.RequestSendMessageV2, e.body(), "a", "PG", "b", topic, "c", "TBW102",
+		resp, err := x.call(x.lead, codec.RequestSendMessageV2, e.body(), "a", "PG", "b", topic, "c", "TBW102",
 			"d", 1, "e", 0, "f", int(flag), "g", time.Now().UnixMilli(), "h", 0, "i", string(p), "j", 0)
 		if err != nil {
 			x.followLead()
@@ -222,7 +223,7 @@ func (x *run) send(topic string, flag message.SysFlag, props ...string) (e *entr
 }
 
 func (x *run) endTransaction(e *entry, outcome message.SysFlag) {
-	x.ask(protocol.RequestEndTransaction, nil, "producerGroup", "PG", "tranStateTableOffset", e.offset,
+	x.ask(codec.RequestEndTransaction, nil, "producerGroup", "PG", "tranStateTableOffset", e.offset,
 		"commitLogOffset", e.pos, "commitOrRollback", int(outcome), "msgId", e.ID)
 	e.Transaction = ledger.Committed
 	if outcome == message.FlagRollback {
@@ -231,19 +232,19 @@ func (x *run) endTransaction(e *entry, outcome message.SysFlag) {
 }
 
 func (x *run) subscribe() {
-	change := protocol.LiteSubscription{
-		Action: protocol.LiteCompleteAdd, ClientID: "c", Group: liteGroup, Topic: liteTopic, LiteTopicSet: sessions,
+	change := codec.LiteSubscription{
+		Action: codec.LiteCompleteAdd, ClientID: "c", Group: liteGroup, Topic: liteTopic, LiteTopicSet: sessions,
 	}
-	x.ask(protocol.RequestLiteSubscriptionCtl,
-		protocol.EncodeBody(protocol.LiteSubscriptionBody{SubscriptionSet: []protocol.LiteSubscription{change}}))
+	x.ask(codec.RequestLiteSubscriptionCtl,
+		codec.EncodeBody(codec.LiteSubscriptionBody{SubscriptionSet: []codec.LiteSubscription{change}}))
 }
 
 // pop pops up to n messages of popTopic or liteTopic, without waiting.
 func (x *run) pop(topic string, n int, hide time.Duration) (got []message.Record, popTime string, err error) {
-	code := protocol.RequestPopMessage
+	code := codec.RequestPopMessage
 	fields := []any{"consumerGroup", popGroup, "queueId", -1, "maxMsgNums", n, "initMode", 0}
 	if topic == liteTopic {
-		code = protocol.RequestPopLiteMessage
+		code = codec.RequestPopLiteMessage
 		fields = []any{"consumerGroup", liteGroup, "clientId", "c", "maxMsgNum", n}
 	}
 	resp, err := x.call(x.lead, code, nil, append(fields,
@@ -267,7 +268,7 @@ func (x *run) ack(r *message.Record, popTime string) {
 		session := string(r.Properties.Get(message.PropLiteTopic))
 		fields = []any{"consumerGroup", liteGroup, "inParent", true, "liteTopic", session}
 	}
-	x.ask(protocol.RequestAckMessage, nil, append(fields, "topic", e.topic, "queueId", 0, "offset", r.QueueOffset,
+	x.ask(codec.RequestAckMessage, nil, append(fields, "topic", e.topic, "queueId", 0, "offset", r.QueueOffset,
 		"extraInfo", fmt.Sprintf("%d %s 1000 0 0 broker-a 0 %[1]d", r.QueueOffset, popTime))...)
 	e.taken = ledger.Delivery{Finished: true, Acked: time.Now()}
 }

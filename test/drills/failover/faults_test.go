@@ -16,7 +16,7 @@ import (
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/ledger"
 	"rmq/internal/lab/virtual"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 const witness = cluster.NameServerID
@@ -206,7 +206,7 @@ func TestAuditFindsTwoMasters(t *testing.T) {
 		s, err := p.Failover(t.Context(), slave)
 		return err == nil && s.Partner == ""
 	})
-	p.must(slave, virtual.Request(protocol.RequestPromoteReplica, "acceptLoss", "true"))
+	p.must(slave, virtual.Request(codec.RequestPromoteReplica, "acceptLoss", "true"))
 	p.awaitAcks(slave.Addr)
 	heal()
 

@@ -24,9 +24,9 @@ import (
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/ledger"
 	"rmq/internal/lab/virtual"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting/protocol"
 	"rmq/replication/modes"
 )
 
@@ -156,7 +156,7 @@ func (p *pair) awaitAcks(addr string) {
 }
 
 // call returns an error unless the response reports success.
-func (p *pair) call(ctx context.Context, n *cluster.Node, req *protocol.Command) (*protocol.Command, error) {
+func (p *pair) call(ctx context.Context, n *cluster.Node, req *codec.Command) (*codec.Command, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	resp, err := p.client.Call(ctx, n.Addr, req)
@@ -166,15 +166,15 @@ func (p *pair) call(ctx context.Context, n *cluster.Node, req *protocol.Command)
 	return resp, resp.Err()
 }
 
-func (p *pair) must(n *cluster.Node, req *protocol.Command) *protocol.Command {
+func (p *pair) must(n *cluster.Node, req *codec.Command) *codec.Command {
 	p.t.Helper()
 	resp, err := p.call(p.t.Context(), n, req)
 	require.NoError(p.t, err)
 	return resp
 }
 
-func createTopic(name string) *protocol.Command {
-	return virtual.Request(protocol.RequestUpdateAndCreateTopic, "topic", name, "defaultTopic", "TBW102",
+func createTopic(name string) *codec.Command {
+	return virtual.Request(codec.RequestUpdateAndCreateTopic, "topic", name, "defaultTopic", "TBW102",
 		"readQueueNums", "1", "writeQueueNums", "1", "perm", "6", "topicFilterType", "SINGLE_TAG", "order", "false")
 }
 
@@ -205,9 +205,9 @@ func (p *pair) produce(ctx context.Context, n *cluster.Node, sender int) {
 			continue
 		}
 		m.Responded = time.Now()
-		var r protocol.SendResponse
+		var r codec.SendResponse
 		id, err := message.ParseID(resp.GetString("msgId"))
-		if err = cmp.Or(err, protocol.ParseSendResponse(resp, &r)); err != nil {
+		if err = cmp.Or(err, codec.ParseSendResponse(resp, &r)); err != nil {
 			p.t.Errorf("the response to %s: %v", m.ID, err)
 			return
 		}

@@ -14,6 +14,7 @@ import (
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/virtual"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -21,7 +22,7 @@ import (
 // change is a request other than a send that a master must replicate before it confirms it.
 type change struct {
 	name    string // also of its topic and its group
-	request *protocol.Command
+	request *codec.Command
 	applied func(n *cluster.Node) bool
 }
 
@@ -37,37 +38,37 @@ func (p *pair) prepare(n *cluster.Node, prefix string) []change {
 
 func (p *pair) newTopic(name string) change {
 	return change{name, createTopic(name), func(n *cluster.Node) bool {
-		_, err := p.call(p.t.Context(), n, virtual.Request(protocol.RequestGetTopicConfig, "topic", name))
+		_, err := p.call(p.t.Context(), n, virtual.Request(codec.RequestGetTopicConfig, "topic", name))
 		return err == nil
 	}}
 }
 
 func (p *pair) retry(n *cluster.Node, name string) change {
 	pos, _ := p.seed(n, name, 0)
-	req := virtual.Request(protocol.RequestConsumerSendMsgBack, "offset", pos, "group", name, "delayLevel", "1",
+	req := virtual.Request(codec.RequestConsumerSendMsgBack, "offset", pos, "group", name, "delayLevel", "1",
 		"originTopic", name, "unitMode", "false", "maxReconsumeTimes", "16")
 	return change{name, req, p.hasMessage("%RETRY%" + name)}
 }
 
 func (p *pair) commit(n *cluster.Node, name string) change {
 	pos, offset := p.seed(n, name, message.FlagPrepared, "TRAN_MSG", "true", "PGROUP", "PG", "UNIQ_KEY", name)
-	req := virtual.Request(protocol.RequestEndTransaction, "producerGroup", "PG", "tranStateTableOffset", offset,
+	req := virtual.Request(codec.RequestEndTransaction, "producerGroup", "PG", "tranStateTableOffset", offset,
 		"commitLogOffset", pos, "commitOrRollback", fmt.Sprint(int(message.FlagCommit)), "msgId", name)
 	return change{name, req, p.hasMessage(name)}
 }
 
 func (p *pair) popAck(n *cluster.Node, name string) change {
 	const invisible = 5 * time.Second
-	pop := func(wait time.Duration) *protocol.Command {
-		return virtual.Request(protocol.RequestPopMessage, "consumerGroup", name, "topic", name, "queueId", "-1",
+	pop := func(wait time.Duration) *codec.Command {
+		return virtual.Request(codec.RequestPopMessage, "consumerGroup", name, "topic", name, "queueId", "-1",
 			"maxMsgNums", "1", "invisibleTime", fmt.Sprint(invisible.Milliseconds()), "initMode", "0",
 			"pollTime", fmt.Sprint(wait.Milliseconds()), "bornTime", fmt.Sprint(time.Now().UnixMilli()))
 	}
 	p.seed(n, name, 0)
-	var h protocol.PopMessageResponse
-	require.NoError(p.t, protocol.DecodeExt(p.must(n, pop(invisible)), &h))
+	var h codec.PopMessageResponse
+	require.NoError(p.t, codec.DecodeExt(p.must(n, pop(invisible)), &h))
 	receipt := fmt.Sprintf("0 %d %d %d 0 broker-a 0 0", h.PopTime, h.InvisibleTime, h.ReviveQid)
-	req := virtual.Request(protocol.RequestAckMessage, "consumerGroup", name, "topic", name, "queueId", "0", "offset", "0",
+	req := virtual.Request(codec.RequestAckMessage, "consumerGroup", name, "topic", name, "queueId", "0", "offset", "0",
 		"extraInfo", receipt)
 	return change{name, req, func(n *cluster.Node) bool {
 		wait := max(0, time.Until(time.UnixMilli(h.PopTime).Add(invisible))) + 3*time.Second
@@ -105,7 +106,7 @@ func (p *pair) requireApplied(n *cluster.Node, confirmed, rejected []change) {
 	p.t.Helper()
 	p.awaitAcks(n.Addr)
 	for _, c := range confirmed {
-		if c.request.Code == int32(protocol.RequestAckMessage) {
+		if c.request.Code == int32(codec.RequestAckMessage) {
 			// A second attempt would pass, because the first has hidden the message again.
 			require.True(p.t, c.applied(n), c.name)
 			continue

@@ -12,6 +12,7 @@ import (
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/server/health"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 	"rmq/replication/modes"
 )
@@ -111,14 +112,14 @@ func TestDrainingSlaveHandsBack(t *testing.T) {
 	slave := p.other(master)
 
 	// Only one of Apache's clients makes a node drain, even with a bad request.
-	pull := protocol.NewRequest(protocol.RequestPullMessage)
+	pull := codec.NewRequest(codec.RequestPullMessage)
 	pull.Language = protocol.Java
 	_, err := p.call(t.Context(), slave, pull)
 	require.ErrorContains(t, err, "consumerGroup")
 	stopped := make(chan error, 1)
 	go func() { stopped <- slave.Stop(patience) }()
 	labtest.Eventually(t, patience, "the slave drains", func() bool {
-		resp, err := p.call(t.Context(), slave, protocol.NewRequest(protocol.RequestGetHealth))
+		resp, err := p.call(t.Context(), slave, codec.NewRequest(codec.RequestGetHealth))
 		return err == nil && bytes.Contains(resp.Body, []byte(health.CannotTakeOver))
 	})
 

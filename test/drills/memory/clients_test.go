@@ -13,6 +13,7 @@ import (
 	"rmq/internal/base/run"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/grpcclient"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -146,12 +147,12 @@ func (c *client) connect(ctx context.Context) (step func() error, err error) {
 	return func() error { return k.grpc(c, ctx, g) }, nil
 }
 
-func sendRequest(topic string, queue int32, flag message.SysFlag, body []byte, props ...string) *protocol.Command {
+func sendRequest(topic string, queue int32, flag message.SysFlag, body []byte, props ...string) *codec.Command {
 	var p message.Properties
 	for i := 0; i < len(props); i += 2 {
 		p = message.AppendProperty(p, props[i], props[i+1])
 	}
-	req := protocol.NewRequest(protocol.RequestSendMessageV2)
+	req := codec.NewRequest(codec.RequestSendMessageV2)
 	for key, value := range map[string]any{
 		"a": "producers", "b": topic, "c": "TBW102", "d": queues, "e": queue, "f": int32(flag), "g": time.Now().UnixMilli(), "h": 0, "i": string(p),
 	} {
@@ -191,7 +192,7 @@ func (c *client) sendBatch(l link) error {
 	// Its size, magic, checksum and flag; a body of one byte; no properties.
 	item := []byte{3: 23, 19: 1, 20: 'x', 22: 0}
 	req := sendRequest(flood, c.rnd.Int32N(queues), 0, bytes.Repeat(item, 200))
-	req.Code = int32(protocol.RequestSendBatchMessage)
+	req.Code = int32(codec.RequestSendBatchMessage)
 	req.Add("m", "true")
 	_, err := l.call(req)
 	return err
@@ -209,7 +210,7 @@ func (c *client) transact(l link) error {
 		return err
 	}
 	offset, _ := strconv.ParseInt(resp.GetString("queueOffset"), 10, 64)
-	_, err = l.call(cluster.Request(protocol.RequestEndTransaction, protocol.EndTransactionHeader{
+	_, err = l.call(cluster.Request(codec.RequestEndTransaction, codec.EndTransactionHeader{
 		ProducerGroup: "producers", TranStateTableOffset: offset, CommitLogOffset: half.Pos, CommitOrRollback: int32(message.FlagCommit), MsgID: id,
 	}))
 	return c.sent(seq, err)
@@ -218,11 +219,11 @@ func (c *client) transact(l link) error {
 // longPoll is the default of Apache's consumers.
 const longPoll = 15 * time.Second
 
-func pullRequest(topic string, queue int32, offset int64, poll time.Duration) *protocol.Command {
-	req := protocol.NewRequest(protocol.RequestPullMessage)
+func pullRequest(topic string, queue int32, offset int64, poll time.Duration) *codec.Command {
+	req := codec.NewRequest(codec.RequestPullMessage)
 	for key, value := range map[string]any{
 		"consumerGroup": "pulling", "topic": topic, "queueId": queue, "queueOffset": offset, "maxMsgNums": 32, "commitOffset": 0,
-		"sysFlag": int32(protocol.PullSuspend | protocol.PullSubscription), "suspendTimeoutMillis": poll.Milliseconds(), "subscription": "*", "subVersion": 1,
+		"sysFlag": int32(codec.PullSuspend | codec.PullSubscription), "suspendTimeoutMillis": poll.Milliseconds(), "subscription": "*", "subVersion": 1,
 	} {
 		req.Add(key, fmt.Sprint(value))
 	}
@@ -230,7 +231,7 @@ func pullRequest(topic string, queue int32, offset int64, poll time.Duration) *p
 }
 
 // ask sends req so many times, and then reads the responses.
-func (c *client) ask(l link, req *protocol.Command, times int) error {
+func (c *client) ask(l link, req *codec.Command, times int) error {
 	for range times {
 		if err := l.write(req); err != nil {
 			return err
@@ -258,7 +259,7 @@ func pulls(topic string, times int) func(*client, link) error {
 // pops returns the step of a consumer that acknowledges nothing. Without a group it has one of its own.
 func pops(topic, group string, times int) func(*client, link) error {
 	return func(c *client, l link) error {
-		return c.ask(l, cluster.Request(protocol.RequestPopMessage, protocol.PopMessageHeader{
+		return c.ask(l, cluster.Request(codec.RequestPopMessage, codec.PopMessageHeader{
 			ConsumerGroup: c.groupOr(group), Topic: topic, QueueID: -1, MaxMsgNums: 32,
 			InvisibleTime: time.Hour.Milliseconds(), PollTime: longPoll.Milliseconds(), BornTime: time.Now().UnixMilli(),
 		}), times)
@@ -274,7 +275,7 @@ func (c *client) groupOr(group string) string {
 
 // view asks for a large message many times, as a tool does.
 func (c *client) view(l link) error {
-	return c.ask(l, cluster.Request(protocol.RequestViewMessageByID, protocol.ViewMessageHeader{Offset: c.largePos}), 8)
+	return c.ask(l, cluster.Request(codec.RequestViewMessageByID, codec.ViewMessageHeader{Offset: c.largePos}), 8)
 }
 
 func receives(topic, group string) func(*client, context.Context, *grpcclient.Client) error {

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"rmq/internal/base/run"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // pace is the speed of a client in one direction.
@@ -76,17 +76,17 @@ func secured(conn net.Conn) net.Conn {
 	return tls.Client(conn, &tls.Config{InsecureSkipVerify: true}) //nolint:gosec // the broker has made its own certificate
 }
 
-func (l link) write(reqs ...*protocol.Command) error {
+func (l link) write(reqs ...*codec.Command) error {
 	var frames []byte
 	for _, req := range reqs {
-		frames = protocol.AppendCommand(frames, req)
+		frames = codec.AppendCommand(frames, req)
 	}
 	_, err := l.Write(frames)
 	return err
 }
 
 // read returns the next response. Without keep it has no body.
-func (l link) read(keep bool) (*protocol.Command, error) {
+func (l link) read(keep bool) (*codec.Command, error) {
 	for {
 		var head [8]byte
 		if _, err := io.ReadFull(l, head[:]); err != nil {
@@ -104,15 +104,15 @@ func (l link) read(keep bool) (*protocol.Command, error) {
 		if _, err := io.CopyN(io.Discard, l, rest-kept); err != nil {
 			return nil, err
 		}
-		resp := &protocol.Command{}
-		if err := protocol.ParseCommand(frame, resp); err != nil || resp.IsResponse() {
+		resp := &codec.Command{}
+		if err := codec.ParseCommand(frame, resp); err != nil || resp.IsResponse() {
 			return resp, err
 		}
 	}
 }
 
 // call returns a response with its body, and the error in it.
-func (l link) call(req *protocol.Command) (*protocol.Command, error) {
+func (l link) call(req *codec.Command) (*codec.Command, error) {
 	if err := l.write(req); err != nil {
 		return nil, err
 	}

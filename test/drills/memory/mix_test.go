@@ -25,9 +25,9 @@ import (
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/ledger"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting/protocol"
 )
 
 var programs = cluster.Programs{Dir: "../../../bin"}
@@ -188,7 +188,7 @@ const quiet = "quiet"
 // lowRate sends five messages a second, of up to 1 MiB, and reads each. Neither may fail or take longer than sendTimeout.
 func (m *mix) lowRate(ctx context.Context, t *testing.T, producer, consumer link) {
 	var slowest [2]time.Duration
-	timed := func(i int, l link, req *protocol.Command) error {
+	timed := func(i int, l link, req *codec.Command) error {
 		began := time.Now()
 		_, err := l.call(req)
 		slowest[i] = max(slowest[i], time.Since(began))

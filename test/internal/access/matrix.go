@@ -15,6 +15,7 @@ import (
 
 	"rmq/auth"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -51,8 +52,8 @@ const body = `{"clientID":"c","consumerDataSet":[{"groupName":"NoGroup","subscri
 	"acks":[{"c":"NoGroup","t":"NoTopic"}],"mqSet":[{"topic":"NoTopic","brokerName":"b","queueId":0}],"group":"NoGroup","subscriptionData":{"topic":"NoTopic"},"topicConfigList":[{"topicName":"NoTopic"}],
 	"groupName":"NoGroup","groupConfigList":[{"groupName":"NoGroup"}],"topicList":["NoTopic"],"subscriptionSet":[{"group":"NoGroup","topic":"NoTopic"}]}`
 
-func request(code protocol.RequestCode) *protocol.Command {
-	req := protocol.NewRequest(code)
+func request(code codec.RequestCode) *codec.Command {
+	req := codec.NewRequest(code)
 	for _, name := range slices.Sorted(func(yield func(string) bool) {
 		for name := range fields {
 			if !yield(name) {
@@ -62,7 +63,7 @@ func request(code protocol.RequestCode) *protocol.Command {
 	}) {
 		req.Add(name, fields[name])
 	}
-	if code != protocol.RequestUpdateBrokerConfig && code != protocol.RequestUpdateNameServerConfig { // which take properties, or change nothing
+	if code != codec.RequestUpdateBrokerConfig && code != codec.RequestUpdateNameServerConfig { // which take properties, or change nothing
 		req.Body = []byte(body)
 	}
 	return req
@@ -70,18 +71,18 @@ func request(code protocol.RequestCode) *protocol.Command {
 
 // Matrix sends every request of a table as everybody, and requires that those are refused, and only those, who lack the right to it.
 // cluster is what policies call the cluster of the server at addr.
-func Matrix(t *testing.T, addr, cluster string, rights map[protocol.RequestCode]acl.Right) {
+func Matrix(t *testing.T, addr, cluster string, rights map[codec.RequestCode]acl.Right) {
 	t.Helper()
 	root := dial(t, addr, Root)
 	for _, c := range []auth.Credentials{allowed, unallowed} {
-		make := protocol.NewRequest(protocol.RequestAuthCreateUser)
+		make := codec.NewRequest(codec.RequestAuthCreateUser)
 		make.Add("username", c.AccessKey)
-		make.Body = protocol.EncodeBody(protocol.UserInfo{Password: c.SecretKey})
+		make.Body = codec.EncodeBody(codec.UserInfo{Password: c.SecretKey})
 		ask(t, root, make)
 	}
-	grant := protocol.NewRequest(protocol.RequestAuthCreateACL)
+	grant := codec.NewRequest(codec.RequestAuthCreateACL)
 	grant.Add("subject", "User:"+allowed.AccessKey)
-	grant.Body = protocol.EncodeBody(protocol.ACLInfo{Policies: []protocol.PolicyInfo{{Entries: entries(t, cluster, rights)}}})
+	grant.Body = codec.EncodeBody(codec.ACLInfo{Policies: []codec.PolicyInfo{{Entries: entries(t, cluster, rights)}}})
 	ask(t, root, grant)
 
 	var wg sync.WaitGroup
@@ -116,7 +117,7 @@ func Matrix(t *testing.T, addr, cluster string, rights map[protocol.RequestCode]
 }
 
 // entries allow exactly what the requests of a table need.
-func entries(t *testing.T, cluster string, rights map[protocol.RequestCode]acl.Right) []protocol.PolicyEntryInfo {
+func entries(t *testing.T, cluster string, rights map[codec.RequestCode]acl.Right) []codec.PolicyEntryInfo {
 	t.Helper()
 	actions := map[string][]string{}
 	for code, right := range rights {
@@ -131,9 +132,9 @@ func entries(t *testing.T, cluster string, rights map[protocol.RequestCode]acl.R
 			actions[key] = append(actions[key], n.Actions.Names()...)
 		}
 	}
-	var all []protocol.PolicyEntryInfo
+	var all []codec.PolicyEntryInfo
 	for resource, names := range actions {
-		all = append(all, protocol.PolicyEntryInfo{Resource: resource, Actions: names, Decision: "Allow", SourceIPs: []string{"127.0.0.0/8"}})
+		all = append(all, codec.PolicyEntryInfo{Resource: resource, Actions: names, Decision: "Allow", SourceIPs: []string{"127.0.0.0/8"}})
 	}
 	require.NotEmpty(t, all)
 	return all
@@ -149,13 +150,13 @@ func dial(t *testing.T, addr string, keys auth.Credentials) *remoting.Conn {
 	return conn
 }
 
-func call(conn *remoting.Conn, req *protocol.Command) (*protocol.Command, error) {
+func call(conn *remoting.Conn, req *codec.Command) (*codec.Command, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
 	return conn.Call(ctx, req)
 }
 
-func ask(t *testing.T, conn *remoting.Conn, req *protocol.Command) {
+func ask(t *testing.T, conn *remoting.Conn, req *codec.Command) {
 	t.Helper()
 	resp, err := call(conn, req)
 	require.NoError(t, err)

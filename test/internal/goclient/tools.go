@@ -10,6 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/client"
+	"rmq/internal/front/diagnose"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -60,18 +62,18 @@ func (c *Cluster) ask(a *client.Admin, topic, group, member string) {
 	says(c, "TopicStats", func(i *protocol.TopicStatsTable) bool { return len(i.OffsetTable) == 2*nodes })(a.TopicStats(ctx, topic))
 	says(c, "GroupsOf", has(group))(a.GroupsOf(ctx, topic))
 	says(c, "TimeSpans", func([]protocol.QueueTimeSpan) bool { return true })(a.TimeSpans(ctx, topic, group))
-	says(c, "ConsumeQueue", func(i *protocol.QueryConsumeQueueBody) bool { return len(i.QueueData) >= 4/nodes })(a.ConsumeQueue(ctx, addr, topic, 0, 0, 10, group))
+	says(c, "ConsumeQueue", func(i *codec.QueryConsumeQueueBody) bool { return len(i.QueueData) >= 4/nodes })(diagnose.ConsumeQueue(ctx, a, addr, topic, 0, 0, 10, group))
 	says(c, "ConsumerConnection", func(i *protocol.ConsumerConnection) bool { return i.ConnectionSet[0].ClientID == member })(a.ConsumerConnection(ctx, group))
 	says(c, "ProducerConnection", func(*protocol.ProducerConnection) bool { return true })(a.ProducerConnection(ctx, "producers", topic))
-	says(c, "Producers", func(i *protocol.ProducerTableInfo) bool { return len(i.Data["producers"]) > 0 })(a.Producers(ctx, addr))
+	says(c, "Producers", func(i *codec.ProducerTableInfo) bool { return len(i.Data["producers"]) > 0 })(diagnose.Producers(ctx, a, addr))
 	says(c, "Groups", func(i *protocol.SubscriptionGroupWrapper) bool { return i.SubscriptionGroupTable[group] != nil })(a.Groups(ctx, addr))
 	require.NoError(c.T, a.CreateGroup(ctx, addr, protocol.NewSubscriptionGroupConfig("made")))
 	says(c, "Group", func(i *protocol.SubscriptionGroupConfig) bool { return i.RetryMaxTimes == 16 })(a.Group(ctx, addr, "made"))
 	require.NoError(c.T, a.DeleteGroup(ctx, addr, "made", true))
-	says(c, "BrokerConsumeStats", func(*protocol.ConsumeStatsList) bool { return true })(a.BrokerConsumeStats(ctx, addr, false))
-	says(c, "Stats", func(i *protocol.BrokerStatsData) bool { return i != nil })(a.Stats(ctx, addr, "TOPIC_PUT_NUMS", topic))
+	says(c, "BrokerConsumeStats", func(*codec.ConsumeStatsList) bool { return true })(diagnose.BrokerConsumeStats(ctx, a, addr, false))
+	says(c, "Stats", func(i *codec.BrokerStatsData) bool { return i != nil })(diagnose.Stats(ctx, a, addr, "TOPIC_PUT_NUMS", topic))
 	if !c.Apache49 {
-		says(c, "HAStatus", func(*protocol.HARuntimeInfo) bool { return true })(a.HAStatus(ctx, addr))
+		says(c, "HAStatus", func(*codec.HARuntimeInfo) bool { return true })(diagnose.HAStatus(ctx, a, addr))
 		says(c, "Subscription", func(i *protocol.SubscriptionData) bool { return i.Topic == topic })(a.Subscription(ctx, addr, group, topic))
 		says(c, "TopicsOf", func([]string) bool { return true })(a.TopicsOf(ctx, addr, group))
 	}
@@ -92,12 +94,12 @@ func (c *Cluster) ask(a *client.Admin, topic, group, member string) {
 	require.ErrorContains(c.T, err, "there are [DefaultCluster]")
 	_, err = a.Topic(ctx, addr, "None")
 	require.ErrorIs(c.T, err, client.ErrNotFound)
-	_, err = a.Stats(ctx, addr, "TOPIC_PUT_NUMS", "None")
+	_, err = diagnose.Stats(ctx, a, addr, "TOPIC_PUT_NUMS", "None")
 	require.ErrorIs(c.T, err, client.ErrNotFound)
 	_, err = a.KV(ctx, "ns", "k")
 	require.ErrorIs(c.T, err, client.ErrNotFound)
 	c.Eventually("running info with a retry queue at every broker", func() bool {
-		running, err := a.RunningInfo(ctx, group, member, true)
+		running, err := diagnose.RunningInfo(ctx, a, group, member, true)
 		return err == nil && len(running.MQTable) == 3*nodes
 	})
 }
@@ -164,14 +166,14 @@ func (c *Cluster) members() {
 
 	cc, err := a.ConsumerConnection(ctx, group)
 	require.NoError(t, err)
-	require.Equal(t, protocol.ConsumePassively, cc.ConsumeType)
+	require.Equal(t, codec.ConsumePassively, cc.ConsumeType)
 	require.Equal(t, "*", cc.SubscriptionTable[topic].SubString)
 	stats, err := a.ConsumeStats(ctx, group, "")
 	require.NoError(t, err)
 	require.EqualValues(t, 5, stats.OffsetTable[q].ConsumerOffset)
-	info, err := a.RunningInfo(ctx, group, owner.ID(), true)
+	info, err := diagnose.RunningInfo(ctx, a, group, owner.ID(), true)
 	require.NoError(t, err)
-	require.Equal(t, protocol.ConsumePassively, info.Properties[protocol.PropConsumeType])
+	require.Equal(t, codec.ConsumePassively, info.Properties[codec.PropConsumeType])
 	require.EqualValues(t, 5, info.MQTable[q].CommitOffset)
 	require.Positive(t, info.StatusTable[topic].ConsumeOKTPS)
 	require.Contains(t, info.Jstack, "goroutine")

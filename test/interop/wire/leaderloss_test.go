@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/front/diagnose"
 	"rmq/internal/lab/labtest"
 )
 
@@ -52,7 +53,7 @@ func TestProducersGoOn(t *testing.T) {
 		back := time.Now() // a send to a chosen queue is made once: what went to the dead node waits for it, or for the next route
 		labtest.Eventually(t, 3*time.Minute, "the producer of orders goes on", func() bool { return ordered.since("ACK", back) > 4*orders })
 		labtest.Eventually(t, 3*time.Minute, "it is in sync again", func() bool {
-			info, err := g.c.Admin().HAStatus(t.Context(), g.nodes[g.leader(t)].addr())
+			info, err := diagnose.HAStatus(t.Context(), g.c.Admin(), g.nodes[g.leader(t)].addr())
 			return err == nil && info.InSyncSlaveNums == 2
 		})
 		for l, w := range writers {

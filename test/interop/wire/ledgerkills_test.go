@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/client"
+	"rmq/internal/front/diagnose"
 	"rmq/internal/lab/labtest"
 )
 
@@ -62,7 +63,7 @@ func ledgerKills(t *testing.T, l line) {
 			lead, writer.silence("ACK", at, until), reader.silence("GOT", at, until), own.silence(at, until))
 		g.start(t, lead)
 		labtest.Eventually(t, 3*time.Minute, "the killed one is in sync again", func() bool {
-			info, err := g.c.Admin().HAStatus(t.Context(), g.nodes[g.leader(t)].addr())
+			info, err := diagnose.HAStatus(t.Context(), g.c.Admin(), g.nodes[g.leader(t)].addr())
 			return err == nil && info.InSyncSlaveNums == 2
 		})
 	}

@@ -15,6 +15,7 @@ import (
 
 	"rmq/client"
 	"rmq/engine/storetool"
+	"rmq/internal/front/diagnose"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/migration"
@@ -90,7 +91,7 @@ func TestPromoteSlaveOfApache(t *testing.T) {
 	}
 	admin := newClient(t, ns).Admin()
 	labtest.Eventually(t, time.Minute, "the slaves are attached", func() bool {
-		st, err := admin.HAStatus(t.Context(), master.addr)
+		st, err := diagnose.HAStatus(t.Context(), admin, master.addr)
 		return err == nil && len(st.HAConnectionInfo) == len(slaves)
 	})
 	require.NoError(t, cluster.Pause(t.Context(), 6*time.Second)) // Apache fixes the start of a stream with the first report

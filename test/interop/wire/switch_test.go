@@ -12,7 +12,7 @@ import (
 
 	"rmq/client"
 	"rmq/internal/lab/labtest"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Topic and group of a pair that switches roles.
@@ -102,13 +102,13 @@ func (p *pair) sameTables(t *testing.T, master, slave *replica) {
 
 func offsetAt(t *testing.T, c *client.Client, addr string, queue int32) (int64, error) {
 	t.Helper()
-	resp, err := c.Admin().Invoke(t.Context(), addr, protocol.RequestQueryConsumerOffset,
-		&protocol.QueryOffsetHeader{ConsumerGroup: pairGroup, Topic: pairTopic, QueueID: queue}, nil)
+	resp, err := codec.Invoke(t.Context(), c.Admin(), addr, codec.RequestQueryConsumerOffset,
+		&codec.QueryOffsetHeader{ConsumerGroup: pairGroup, Topic: pairTopic, QueueID: queue}, nil)
 	if err != nil {
 		return 0, err
 	}
-	var h protocol.OffsetResponse
-	err = protocol.DecodeExt(resp, &h)
+	var h codec.OffsetResponse
+	err = codec.DecodeExt(resp, &h)
 	return h.Offset, err
 }
 

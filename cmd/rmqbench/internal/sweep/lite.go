@@ -11,6 +11,7 @@ import (
 
 	"rmq/client"
 	"rmq/internal/measure/results"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -112,10 +113,10 @@ func (s *sessions) cpuPerMessage(active int) float64 {
 }
 
 // call returns a successful response, or one that reports the end of a poll.
-func (s *sessions) call(code protocol.RequestCode, header any, body []byte) (*protocol.Command, error) {
-	req := protocol.NewRequest(code)
+func (s *sessions) call(code codec.RequestCode, header any, body []byte) (*codec.Command, error) {
+	req := codec.NewRequest(code)
 	if header != nil {
-		protocol.EncodeExt(req, header)
+		codec.EncodeExt(req, header)
 	}
 	req.Body = body
 	ctx, cancel := context.WithTimeout(s.ctx, stepTimeout)
@@ -130,8 +131,8 @@ func (s *sessions) call(code protocol.RequestCode, header any, body []byte) (*pr
 // subscribe gives each consumer its share of the first n lite topics.
 func (s *sessions) subscribe(n int) {
 	for c := range s.consumers {
-		change := protocol.LiteSubscription{
-			Action:   protocol.LiteCompleteAdd,
+		change := codec.LiteSubscription{
+			Action:   codec.LiteCompleteAdd,
 			ClientID: fmt.Sprint("c", c),
 			Group:    liteGroup,
 			Topic:    liteParent,
@@ -139,8 +140,8 @@ func (s *sessions) subscribe(n int) {
 		for i := c; i < n; i += s.consumers {
 			change.LiteTopicSet = append(change.LiteTopicSet, liteName(i))
 		}
-		body := protocol.LiteSubscriptionBody{SubscriptionSet: []protocol.LiteSubscription{change}}
-		_, err := s.call(protocol.RequestLiteSubscriptionCtl, nil, protocol.EncodeBody(body))
+		body := codec.LiteSubscriptionBody{SubscriptionSet: []codec.LiteSubscription{change}}
+		_, err := s.call(codec.RequestLiteSubscriptionCtl, nil, codec.EncodeBody(body))
 		s.ok(err)
 	}
 }
@@ -150,7 +151,7 @@ func (s *sessions) consume(n int) {
 	var got atomic.Int64
 	var all sync.WaitGroup
 	for c := range s.consumers {
-		pop := protocol.PopLiteHeader{
+		pop := codec.PopLiteHeader{
 			ClientID:      fmt.Sprint("c", c),
 			ConsumerGroup: liteGroup,
 			Topic:         liteParent,
@@ -162,7 +163,7 @@ func (s *sessions) consume(n int) {
 		all.Go(func() {
 			seen, since := int64(-1), time.Now()
 			for {
-				resp, err := s.call(protocol.RequestPopLiteMessage, pop, nil)
+				resp, err := s.call(codec.RequestPopLiteMessage, pop, nil)
 				if !s.ok(err) {
 					return
 				}
@@ -183,10 +184,10 @@ func (s *sessions) consume(n int) {
 }
 
 // acknowledge acknowledges each message of a response, and returns their number.
-func (s *sessions) acknowledge(resp *protocol.Command) (n int64) {
+func (s *sessions) acknowledge(resp *codec.Command) (n int64) {
 	var m message.Record
 	for rest := resp.Body; len(rest) > 0 && s.ok(message.ParseRecord(rest, &m)); rest = rest[m.Size:] {
-		_, err := s.call(protocol.RequestAckMessage, protocol.AckMessageHeader{
+		_, err := s.call(codec.RequestAckMessage, codec.AckMessageHeader{
 			ConsumerGroup: liteGroup,
 			Topic:         liteParent,
 			Offset:        m.QueueOffset,

@@ -8,6 +8,7 @@ import (
 
 	product "rmq/client"
 	"rmq/internal/bench/driver/peer"
+	"rmq/internal/front/diagnose"
 	"rmq/internal/measure/results"
 	"rmq/remoting/protocol"
 )
@@ -62,7 +63,7 @@ func (c *client) Leader(ctx context.Context, _ string) (string, error) {
 		return processAt(addr), err
 	}
 
-	state, err := c.Admin().HAStatus(ctx, addr)
+	state, err := diagnose.HAStatus(ctx, c.Admin(), addr)
 	if err == nil && state.InSyncSlaveNums < 2 {
 		err = fmt.Errorf("%d of 2 replicas are in sync", state.InSyncSlaveNums)
 	}

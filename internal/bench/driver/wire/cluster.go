@@ -14,8 +14,8 @@ import (
 	"rmq/internal/lab/wan"
 	"rmq/internal/measure/factor"
 	"rmq/internal/measure/results"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
-	"rmq/remoting/protocol"
 	"rmq/replication"
 )
 
@@ -115,7 +115,7 @@ func startNull(ctx context.Context, d Driver, c harness.Config) (_ *loaded, err 
 	}
 	addr := "127.0.0.1:" + strconv.Itoa(port)
 	cl.brokers = []string{addr}
-	cl.null, err = d.programs().Serve(ctx, c.Dir, addr, protocol.RequestGetBrokerRuntimeInfo,
+	cl.null, err = d.programs().Serve(ctx, c.Dir, addr, codec.RequestGetBrokerRuntimeInfo,
 		"rmqbench", factor.NullServer, "--listen="+addr)
 	return cl, err
 }

@@ -6,6 +6,7 @@ import (
 
 	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -16,7 +17,7 @@ func HandOver(ctx context.Context, s harness.Session) error {
 	if err != nil {
 		return err
 	}
-	return cluster.Ask(ctx, s.(*session).client, leader.Addr, protocol.NewRequest(protocol.RequestTransferLeader), nil)
+	return cluster.Ask(ctx, s.(*session).client, leader.Addr, codec.NewRequest(codec.RequestTransferLeader), nil)
 }
 
 // KillLeader ends the process of the member that leads the group of a session, as a crash does.
@@ -63,8 +64,8 @@ func GroupsCaughtUp(ctx context.Context, n int64, got ...int64) error {
 // Lag returns the messages of a session's first topic that a consumer group has not acknowledged.
 func Lag(ctx context.Context, of harness.Session, group string) (lag int64, err error) {
 	s := of.(*session)
-	req := protocol.NewRequest(protocol.RequestGetConsumeStats)
-	protocol.EncodeExt(req, protocol.GetConsumeStatsHeader{ConsumerGroup: group, Topic: s.cell.Topics[0]})
+	req := codec.NewRequest(codec.RequestGetConsumeStats)
+	codec.EncodeExt(req, codec.GetConsumeStatsHeader{ConsumerGroup: group, Topic: s.cell.Topics[0]})
 	var stats protocol.ConsumeStats
 	err = cluster.Ask(ctx, s.client, s.cluster.brokers[0], req, &stats)
 	for _, q := range stats.OffsetTable {

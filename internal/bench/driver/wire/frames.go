@@ -5,21 +5,22 @@ import (
 	"encoding/binary"
 	"strconv"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
 // Shortcuts for the usual send and its acknowledgement. The general JSON codec would take a sixth of the generator's CPU.
 
-var headerEnd = `,"serializeTypeCurrentRPC":"JSON","version":` + strconv.Itoa(int(protocol.Version)) + "}"
+var headerEnd = `,"serializeTypeCurrentRPC":"JSON","version":` + strconv.Itoa(int(codec.Version)) + "}"
 
-// appendSend is [protocol.AppendSendRequest] for the header of a sender. The only bytes of a worker's topics and properties
+// appendSend is [codec.AppendSendRequest] for the header of a sender. The only bytes of a worker's topics and properties
 // that need an escape are the separators.
-func appendSend(b []byte, opaque int32, s protocol.Serialize, h *protocol.SendHeader, bodyBytes int) []byte {
+func appendSend(b []byte, opaque int32, s protocol.Serialize, h *codec.SendHeader, bodyBytes int) []byte {
 	if h.Batch {
-		return protocol.AppendSendRequest(b, protocol.RequestSendBatchMessage, opaque, 0, s, h, bodyBytes)
+		return codec.AppendSendRequest(b, codec.RequestSendBatchMessage, opaque, 0, s, h, bodyBytes)
 	}
 	if s != protocol.JSON || h.SysFlag != 0 || h.Flag != 0 {
-		return protocol.AppendSendRequest(b, protocol.RequestSendMessageV2, opaque, 0, s, h, bodyBytes)
+		return codec.AppendSendRequest(b, codec.RequestSendMessageV2, opaque, 0, s, h, bodyBytes)
 	}
 
 	start := len(b)
@@ -45,24 +46,24 @@ func appendSend(b []byte, opaque int32, s protocol.Serialize, h *protocol.SendHe
 	return b
 }
 
-// parseResponse is [protocol.ParseCommand], but of a usual success it reads only opaque and body.
-func parseResponse(frame []byte, c *protocol.Command) error {
+// parseResponse is [codec.ParseCommand], but of a usual success it reads only opaque and body.
+func parseResponse(frame []byte, c *codec.Command) error {
 	const (
 		key = `,"opaque":` // no text has a bare quote
 		// The key is among so many last bytes, unless a remark follows.
 		near = len(key + `1073741824,"serializeTypeCurrentRPC":"JSON","version":1000}`)
 	)
 	if len(frame) < 4 {
-		return protocol.ParseCommand(frame, c)
+		return codec.ParseCommand(frame, c)
 	}
 	end := 4 + int(binary.BigEndian.Uint32(frame)) // the first byte is 0 only for JSON
 	if frame[0] != 0 || end > len(frame) || end < near || !bytes.HasPrefix(frame[4:], []byte(`{"code":0,`)) {
-		return protocol.ParseCommand(frame, c)
+		return codec.ParseCommand(frame, c)
 	}
 	_, digits, _ := bytes.Cut(frame[end-near:end], []byte(key))
 	opaque, err := strconv.Atoi(string(digits[:max(0, bytes.IndexByte(digits, ','))]))
 	if err != nil || opaque != int(int32(opaque)) {
-		return protocol.ParseCommand(frame, c)
+		return codec.ParseCommand(frame, c)
 	}
 	c.Reset()
 	c.Flag = 1 // a response: no request has the code 0

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -26,7 +27,7 @@ func TestAppendSend(t *testing.T) {
 		}
 		opaque := rapid.Int32().Draw(t, "opaque")
 		s := anyEncoding.Draw(t, "encoding")
-		want := protocol.AppendSendRequest([]byte("earlier"), protocol.RequestSendMessageV2, opaque, 0, s, &h, 100)
+		want := codec.AppendSendRequest([]byte("earlier"), codec.RequestSendMessageV2, opaque, 0, s, &h, 100)
 		require.Equal(t, string(want), string(appendSend([]byte("earlier"), opaque, s, &h, 100)))
 	})
 }
@@ -35,13 +36,13 @@ func TestAppendSend(t *testing.T) {
 func TestParseResponse(t *testing.T) {
 	text := rapid.SampledFrom([]string{"", `,"opaque":7,`, `{"code":0,`})
 	rapid.Check(t, func(t *rapid.T) {
-		want := protocol.Command{
+		want := codec.Command{
 			Code: rapid.Int32Range(0, 1).Draw(t, "code"), Flag: 1, Opaque: rapid.Int32().Draw(t, "opaque"),
 			Serialize: anyEncoding.Draw(t, "encoding"), Remark: []byte(text.Draw(t, "remark")), Body: []byte(text.Draw(t, "body")),
-			Ext: []protocol.Field{{Key: []byte("opaque"), Value: []byte(text.Draw(t, "field"))}},
+			Ext: []codec.Field{{Key: []byte("opaque"), Value: []byte(text.Draw(t, "field"))}},
 		}
-		frame := protocol.AppendCommand(nil, &want)[4:]
-		got := protocol.Command{Code: 99}
+		frame := codec.AppendCommand(nil, &want)[4:]
+		got := codec.Command{Code: 99}
 		require.NoError(t, parseResponse(frame, &got))
 		require.True(t, got.IsResponse())
 		require.Equal(t, []any{want.Code, want.Opaque, string(want.Body)}, []any{got.Code, got.Opaque, string(got.Body)})

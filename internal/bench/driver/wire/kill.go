@@ -7,7 +7,7 @@ import (
 
 	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // verifyKilled kills all processes, starts them again, and pulls every queue. It does not scan the log: a broker that
@@ -50,7 +50,7 @@ func (s *session) startAgain(ctx context.Context) error {
 	}
 
 	// The message makes a topic of its own, which is not read back.
-	req := protocol.NewRequest(protocol.RequestSendMessage)
+	req := codec.NewRequest(codec.RequestSendMessage)
 	fields := map[string]string{
 		"producerGroup":         string(producerGroup),
 		"topic":                 "after",

@@ -10,6 +10,7 @@ import (
 	"rmq/internal/disk/sendtime"
 	"rmq/internal/measure/sockets"
 	"rmq/internal/server/certs"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -65,9 +66,9 @@ func (l *link) open(ctx context.Context) error {
 		return err
 	}
 
-	req := protocol.NewRequest(protocol.RequestTimeSends)
+	req := codec.NewRequest(codec.RequestTimeSends)
 	req.Opaque = timingOpaque
-	l.Out = protocol.AppendCommand(l.Out, req)
+	l.Out = codec.AppendCommand(l.Out, req)
 	_ = l.seal(0) // a send would fail alike, and report it
 	l.asked = sendtime.Now()
 	l.Flush()
@@ -82,7 +83,7 @@ func (l *link) seal(from int) (err error) {
 		l.Out, err = l.n.signer.SignFrame(l.Out, from)
 	}
 	if err == nil {
-		_, err = protocol.FrameBytes(l.Out[from:])
+		_, err = codec.FrameBytes(l.Out[from:])
 	}
 	if err != nil {
 		l.Out = l.Out[:from]
@@ -93,7 +94,7 @@ func (l *link) seal(from int) (err error) {
 func (l *link) Received(b []byte) (used int, _ error) {
 	resp := &l.n.response
 	for {
-		size, err := protocol.FrameBytes(b[used:])
+		size, err := codec.FrameBytes(b[used:])
 		if size == 0 || used+size > len(b) {
 			return used, err
 		}
@@ -107,7 +108,7 @@ func (l *link) Received(b []byte) (used int, _ error) {
 	}
 }
 
-func (l *link) responded(resp *protocol.Command) {
+func (l *link) responded(resp *codec.Command) {
 	var timing sendtime.Timing
 	timed := l.n.s.mayTime() && timing.Parse(resp.Body)
 	switch sl := &l.n.slots[int(resp.Opaque)%len(l.n.slots)]; {

@@ -10,6 +10,7 @@ import (
 
 	"rmq/internal/bench/harness"
 	"rmq/internal/measure/results"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -35,7 +36,7 @@ func (d *lateServer) Sender(ops []*harness.Op) (_ harness.Sender, err error) {
 func (d *lateServer) Send(ops []*harness.Op) {
 	d.sender.Send(ops)
 	_, _ = d.links[0].Received(d.late)
-	d.late = protocol.AppendSendResponse(nil, d.slots[0].opaque, protocol.JSON, protocol.ResponseSuccess, "", &protocol.SendResponse{})
+	d.late = codec.AppendSendResponse(nil, d.slots[0].opaque, protocol.JSON, protocol.ResponseSuccess, "", &codec.SendResponse{})
 	d.expire(time.Now().Add(sendTimeout))
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"rmq/internal/measure/factor"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -38,30 +39,30 @@ func (nullHandler) Closed(*remoting.Conn, error) {}
 
 // nullConn holds the buffers of a connection.
 type nullConn struct {
-	head protocol.SendHeader
-	resp protocol.SendResponse
+	head codec.SendHeader
+	resp codec.SendResponse
 }
 
 // nullID is the message id in every answer.
 var nullID = []byte("7F00000100002A9F0000000000000000")
 
 // Serve implements [remoting.Handler].
-func (nullHandler) Serve(c *remoting.Conn, req *protocol.Command) {
+func (nullHandler) Serve(c *remoting.Conn, req *codec.Command) {
 	n := c.State().(*nullConn)
-	switch protocol.RequestCode(req.Code) {
-	case protocol.RequestSendMessage, protocol.RequestSendMessageV2, protocol.RequestSendBatchMessage:
-		if err := protocol.ParseSendHeader(req, &n.head); err != nil {
-			c.Reply(req, protocol.NewResponse(req, protocol.ResponseSystemError, err.Error()))
+	switch codec.RequestCode(req.Code) {
+	case codec.RequestSendMessage, codec.RequestSendMessageV2, codec.RequestSendBatchMessage:
+		if err := codec.ParseSendHeader(req, &n.head); err != nil {
+			c.Reply(req, codec.NewResponse(req, protocol.ResponseSystemError, err.Error()))
 			return
 		}
-		n.resp = protocol.SendResponse{MsgID: nullID, QueueID: n.head.QueueID}
+		n.resp = codec.SendResponse{MsgID: nullID, QueueID: n.head.QueueID}
 		if !req.IsOneway() {
 			out := c.Begin()
-			out = protocol.AppendSendResponse(out, req.Opaque, req.Serialize, protocol.ResponseSuccess, "", &n.resp)
+			out = codec.AppendSendResponse(out, req.Opaque, req.Serialize, protocol.ResponseSuccess, "", &n.resp)
 			c.End(out)
 		}
 	default:
-		resp := protocol.NewResponse(req, protocol.ResponseRequestCodeNotSupported, "the null server takes sends")
+		resp := codec.NewResponse(req, protocol.ResponseRequestCodeNotSupported, "the null server takes sends")
 		c.Reply(req, resp)
 	}
 }

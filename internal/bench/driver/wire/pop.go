@@ -9,6 +9,7 @@ import (
 
 	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -50,8 +51,8 @@ func (t *tail) popFrom(ctx context.Context, master, group, consumers int) error 
 		Invisible: time.Hour, // no message comes twice
 		Ack:       s.cell.Cell.Extra[harness.FactorAck],
 	}
-	req := protocol.NewRequest(protocol.RequestUpdateAndCreateSubscriptionGroup)
-	req.Body = protocol.EncodeBody(protocol.NewSubscriptionGroupConfig(p.Group))
+	req := codec.NewRequest(codec.RequestUpdateAndCreateSubscriptionGroup)
+	req.Body = codec.EncodeBody(protocol.NewSubscriptionGroupConfig(p.Group))
 	if err := cluster.Ask(ctx, s.client, addr, req, nil); err != nil {
 		return fmt.Errorf("make consumer group %s: %w", p.Group, err)
 	}
@@ -101,7 +102,7 @@ func (t *tail) connectPop(ctx context.Context, master int, p Pop) (popFunc, erro
 
 // overRemoting pops one batch, and acknowledges it with one request.
 func (p Pop) overRemoting(ctx context.Context, conn *remoting.Conn, take func([]byte)) (n int, err error) {
-	req := cluster.Request(protocol.RequestPopMessage, protocol.PopMessageHeader{
+	req := cluster.Request(codec.RequestPopMessage, codec.PopMessageHeader{
 		ConsumerGroup:  p.Group,
 		Topic:          p.Topic,
 		QueueID:        -1,
@@ -116,13 +117,13 @@ func (p Pop) overRemoting(ctx context.Context, conn *remoting.Conn, take func([]
 	if err != nil || resp.Code == int32(protocol.ResponsePollingTimeout) {
 		return 0, err
 	}
-	var h protocol.PopMessageResponse
-	if err := errors.Join(resp.Err(), protocol.DecodeExt(resp, &h)); err != nil {
+	var h codec.PopMessageResponse
+	if err := errors.Join(resp.Err(), codec.DecodeExt(resp, &h)); err != nil {
 		return 0, err
 	}
 
 	// The response has a run of consecutive messages for each queue.
-	var acks []protocol.BatchAck
+	var acks []codec.BatchAck
 	var runs []int
 	var m message.Record
 	for rest := resp.Body; len(rest) > 0; rest = rest[m.Size:] {
@@ -133,7 +134,7 @@ func (p Pop) overRemoting(ctx context.Context, conn *remoting.Conn, take func([]
 		n++
 		if len(acks) == 0 || acks[len(acks)-1].QueueID != m.QueueID {
 			runs = append(runs, 0)
-			acks = append(acks, protocol.BatchAck{
+			acks = append(acks, codec.BatchAck{
 				ConsumerGroup: p.Group,
 				Topic:         p.Topic,
 				Retry:         "0",
@@ -157,8 +158,8 @@ func (p Pop) overRemoting(ctx context.Context, conn *remoting.Conn, take func([]
 		}
 		acks[i].BitSet = base64.StdEncoding.EncodeToString(bits)
 	}
-	req = protocol.NewRequest(protocol.RequestBatchAckMessage)
-	req.Body = protocol.EncodeBody(protocol.BatchAckBody{BrokerName: p.Broker, Acks: acks})
+	req = codec.NewRequest(codec.RequestBatchAckMessage)
+	req.Body = codec.EncodeBody(codec.BatchAckBody{BrokerName: p.Broker, Acks: acks})
 	if resp, err = conn.Call(ctx, req); err != nil {
 		return n, err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/bench/driver/wire"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -36,12 +37,12 @@ func newClient(b *testing.B) *remoting.Client {
 }
 
 // sendRequest is a send of n bytes to a topic that is made by it.
-func sendRequest(topic string, body []byte) *protocol.Command {
+func sendRequest(topic string, body []byte) *codec.Command {
 	return sendTo(topic, 0, body)
 }
 
-func sendTo(topic string, queue int32, body []byte) *protocol.Command {
-	req := protocol.NewRequest(protocol.RequestSendMessageV2)
+func sendTo(topic string, queue int32, body []byte) *codec.Command {
+	req := codec.NewRequest(codec.RequestSendMessageV2)
 	for _, f := range [][2]string{
 		{"a", "bench"}, {"b", topic}, {"c", "TBW102"}, {"d", "4"}, {"e", strconv.Itoa(int(queue))}, {"f", "0"},
 		{"g", strconv.FormatInt(time.Now().UnixMilli(), 10)}, {"h", "0"}, {"i", "WAIT\x01true\x02"},
@@ -98,14 +99,14 @@ func BenchmarkColdStart(b *testing.B) {
 func firstSend(b *testing.B, net *remoting.Client, ns, broker string) {
 	b.Helper()
 	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
-		route := protocol.NewRequest(protocol.RequestGetRouteInfoByTopic)
+		route := codec.NewRequest(codec.RequestGetRouteInfoByTopic)
 		route.Add("topic", "TBW102")
 		resp, err := net.Call(b.Context(), ns, route)
 		if err != nil || resp.Err() != nil {
 			continue
 		}
 		var data protocol.TopicRouteData
-		require.NoError(b, protocol.DecodeBody(resp.Body, &data))
+		require.NoError(b, codec.DecodeBody(resp.Body, &data))
 		for _, d := range data.BrokerDatas {
 			if d.BrokerName != broker {
 				continue
@@ -132,13 +133,13 @@ func BenchmarkFootprint(b *testing.B) {
 		b.ReportMetric(rssAnonMB(b, pids[0]), "namesrv-MB")
 		b.ReportMetric(rssAnonMB(b, pids[1]), "broker-MB")
 		const idle = 10_000
-		heartbeat := protocol.NewRequest(protocol.RequestHeartBeat)
+		heartbeat := codec.NewRequest(codec.RequestHeartBeat)
 		conns := make([]*remoting.Conn, 0, idle)
 		for i := range idle {
 			c, err := net.Dial(b.Context(), cl.Broker())
 			require.NoError(b, err)
 			conns = append(conns, c)
-			heartbeat.Body = protocol.EncodeBody(&protocol.HeartbeatData{ClientID: fmt.Sprintf("127.0.0.1@%d", i), ProducerDataSet: []protocol.ProducerData{{GroupName: "idle"}}})
+			heartbeat.Body = codec.EncodeBody(&codec.HeartbeatData{ClientID: fmt.Sprintf("127.0.0.1@%d", i), ProducerDataSet: []codec.ProducerData{{GroupName: "idle"}}})
 			resp, err := c.Call(b.Context(), heartbeat)
 			require.NoError(b, err)
 			require.NoError(b, resp.Err())
@@ -208,22 +209,22 @@ func fill(b *testing.B, net *remoting.Client, addr string, queues, each int) {
 // pullAll pulls a queue from its beginning.
 func pullAll(b *testing.B, c *remoting.Conn, topic string, queue int32, want int) {
 	done := make(chan error, 1)
-	head := protocol.PullHeader{
-		ConsumerGroup: []byte("bench"), Topic: []byte(topic), QueueID: queue, MaxMsgNums: 1024, MaxMsgBytes: 1 << 20, SysFlag: protocol.PullSubscription,
+	head := codec.PullHeader{
+		ConsumerGroup: []byte("bench"), Topic: []byte(topic), QueueID: queue, MaxMsgNums: 1024, MaxMsgBytes: 1 << 20, SysFlag: codec.PullSubscription,
 		Subscription: []byte("*"), RequestSource: -1,
 	}
 	got := 0
 	call := &remoting.Call{Build: func(dst []byte, opaque int32) []byte {
-		return protocol.AppendPullRequest(dst, protocol.RequestPullMessage, opaque, protocol.JSON, &head)
+		return codec.AppendPullRequest(dst, codec.RequestPullMessage, opaque, protocol.JSON, &head)
 	}}
 	call.Done = func(call *remoting.Call) {
 		err := call.Err
-		var p protocol.PullResponse
+		var p codec.PullResponse
 		if err == nil {
 			err = call.Response.Err()
 		}
 		if err == nil {
-			err = protocol.ParsePullResponse(call.Response, &p)
+			err = codec.ParsePullResponse(call.Response, &p)
 		}
 		if err == nil {
 			for body := call.Response.Body; len(body) > 0; body = body[message.RecordSize(body):] {

@@ -9,9 +9,9 @@ import (
 	"rmq/internal/disk/sendtime"
 	"rmq/internal/measure/sockets"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting/protocol"
 )
 
 // slot is the driver's side of one message in flight. The first slot of a batch represents the request.
@@ -42,11 +42,11 @@ type sender struct {
 	expired time.Time // when requests were last checked for their timeout
 
 	// The request that is being built:
-	head        protocol.SendHeader
+	head        codec.SendHeader
 	first, last *slot
 	items       []byte // of a batch
 
-	response protocol.Command
+	response codec.Command
 }
 
 var (
@@ -55,8 +55,8 @@ var (
 )
 
 // sendHeader returns the fields that all requests of a sender share.
-func sendHeader(batch bool) protocol.SendHeader {
-	return protocol.SendHeader{ProducerGroup: producerGroup, DefaultTopic: templateTopic, DefaultTopicQueueNums: 4, Batch: batch}
+func sendHeader(batch bool) codec.SendHeader {
+	return codec.SendHeader{ProducerGroup: producerGroup, DefaultTopic: templateTopic, DefaultTopicQueueNums: 4, Batch: batch}
 }
 
 // routeTimeout is the time that a new sender gets for the route of each topic.

@@ -7,6 +7,7 @@ import (
 	"rmq/internal/disk/sendtime"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/repeat"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -67,7 +68,7 @@ func (n *watchedNode) fetch(ctx context.Context, client *remoting.Client) *sendt
 		return nil
 	}
 	var report sendtime.Report
-	req := cluster.Request(protocol.RequestGetSendEvents, n.seen)
+	req := cluster.Request(codec.RequestGetSendEvents, n.seen)
 	if err := cluster.Ask(ctx, client, n.addr, req, &report); err != nil {
 		remote, ok := errors.AsType[*protocol.RemoteError](err)
 		n.rejects = ok && remote.Code != protocol.ResponseSystemBusy

@@ -13,6 +13,7 @@ import (
 	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/repeat"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -46,8 +47,8 @@ const (
 var consumerGroup = []byte("rmqbench-tail")
 
 // pullHead is the header of a pull from the beginning of a queue.
-func pullHead(topic string, queue int32) protocol.PullHeader {
-	return protocol.PullHeader{
+func pullHead(topic string, queue int32) codec.PullHeader {
+	return codec.PullHeader{
 		ConsumerGroup: consumerGroup,
 		Topic:         []byte(topic),
 		QueueID:       queue,
@@ -144,7 +145,7 @@ func (t *tail) join(ctx context.Context, group, consumers int) error {
 				}
 				f.conn = t.conns[f.lane.number+master]
 				f.head.ConsumerGroup = name
-				f.head.SysFlag = protocol.PullSubscription | protocol.PullSuspend
+				f.head.SysFlag = codec.PullSubscription | codec.PullSuspend
 				f.head.MaxMsgNums = tailCount
 				f.head.MaxMsgBytes = tailBytes
 				f.head.SuspendMillis = tailSuspend.Milliseconds()
@@ -175,14 +176,14 @@ type follower struct {
 	lane   *lane
 	master int // index into loaded.brokers
 	conn   *remoting.Conn
-	route  int64               // that its pull took
-	head   protocol.PullHeader // QueueOffset changes under lane.mu
+	route  int64            // that its pull took
+	head   codec.PullHeader // QueueOffset changes under lane.mu
 	call   remoting.Call
 }
 
 // build appends the request of the next pull.
 func (f *follower) build(dst []byte, opaque int32) []byte {
-	return protocol.AppendPullRequest(dst, protocol.RequestPullMessage, opaque, protocol.JSON, &f.head)
+	return codec.AppendPullRequest(dst, codec.RequestPullMessage, opaque, protocol.JSON, &f.head)
 }
 
 // done consumes the response to a pull and starts the next pull.
@@ -192,9 +193,9 @@ func (f *follower) done(call *remoting.Call) {
 	}
 
 	err := call.Err
-	var p protocol.PullResponse
+	var p codec.PullResponse
 	if err == nil {
-		if err = protocol.ParsePullResponse(call.Response, &p); err != nil {
+		if err = codec.ParsePullResponse(call.Response, &p); err != nil {
 			err = fmt.Errorf("%w (%w)", call.Response.Err(), err)
 		}
 	}
@@ -219,7 +220,7 @@ func (f *follower) done(call *remoting.Call) {
 }
 
 // takeAll consumes the messages of a response and sets the offset of the next pull to next.
-func (f *follower) takeAll(resp *protocol.Command, next int64) error {
+func (f *follower) takeAll(resp *codec.Command, next int64) error {
 	f.lane.mu.Lock()
 	defer f.lane.mu.Unlock()
 	if resp.Code == int32(protocol.ResponseSuccess) {

@@ -13,6 +13,7 @@ import (
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/repeat"
 	"rmq/internal/replica/raftlog"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -169,7 +170,7 @@ func ReadQueue(
 ) error {
 	head := pullHead(topic, queue)
 	head.QueueOffset = from
-	head.SysFlag = protocol.PullSubscription
+	head.SysFlag = codec.PullSubscription
 	head.MaxMsgNums = pullCount
 	head.MaxMsgBytes = pullBytes
 
@@ -178,8 +179,8 @@ func ReadQueue(
 		if err != nil {
 			return err
 		}
-		var p protocol.PullResponse
-		if err := protocol.ParsePullResponse(resp, &p); err != nil {
+		var p codec.PullResponse
+		if err := codec.ParsePullResponse(resp, &p); err != nil {
 			return fmt.Errorf("%w (%w)", resp.Err(), err)
 		}
 		if e, ok := reader.(Expiring); ok && p.MinOffset > head.QueueOffset {

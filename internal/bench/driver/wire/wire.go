@@ -23,6 +23,7 @@ import (
 	"rmq/internal/lab/running"
 	"rmq/internal/measure/factor"
 	"rmq/internal/measure/results"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -294,11 +295,11 @@ func (s *session) removeTopics() error {
 	var errs []error
 	for _, topic := range s.cell.Topics {
 		for _, addr := range s.cluster.brokers {
-			req := cluster.Request(protocol.RequestDeleteTopicInBroker, protocol.TopicHeader{Topic: topic})
+			req := cluster.Request(codec.RequestDeleteTopicInBroker, codec.TopicHeader{Topic: topic})
 			errs = append(errs, cluster.Ask(ctx, s.client, addr, req, nil))
 		}
 		for ns := range strings.SplitSeq(s.target, "+") {
-			req := cluster.Request(protocol.RequestDeleteTopicInNameServer, protocol.DeleteTopicInNameServerHeader{Topic: topic})
+			req := cluster.Request(codec.RequestDeleteTopicInNameServer, codec.DeleteTopicInNameServerHeader{Topic: topic})
 			errs = append(errs, cluster.Ask(ctx, s.client, strings.TrimSpace(ns), req, nil))
 		}
 		if err := errors.Join(errs...); err != nil {
@@ -403,8 +404,8 @@ func (s *session) CaughtUp(ctx context.Context) error {
 		var behind []string
 		var lags int64
 		for _, addr := range s.cluster.brokers {
-			var info protocol.HARuntimeInfo
-			req := protocol.NewRequest(protocol.RequestGetBrokerHAStatus)
+			var info codec.HARuntimeInfo
+			req := codec.NewRequest(codec.RequestGetBrokerHAStatus)
 			if err := cluster.Ask(ctx, s.client, addr, req, &info); err != nil {
 				return repeat.Final(fmt.Errorf("how far the slaves are: %w", err))
 			}

@@ -19,8 +19,8 @@ import (
 	"rmq/internal/broker/core/stats"
 	"rmq/internal/broker/core/tables"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/message"
-	"rmq/remoting/protocol"
 )
 
 // Service delivers the messages that wait: for their delay level, or for their time.
@@ -112,13 +112,13 @@ func timerDocument(doc []byte) []byte {
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
 	recall := m.ByLeader(rpc.Handle(svc.recallMessage))
-	m.Register(protocol.RequestRecallMessage, rpc.FamilySend, acl.Topic("topic", acl.Pub), recall)
+	m.Register(codec.RequestRecallMessage, rpc.FamilySend, acl.Topic("topic", acl.Pub), recall)
 
 	admin := m.Family(rpc.FamilyAdmin)
-	admin(protocol.RequestGetAllDelayOffset, acl.Node, rpc.Handle(svc.allDelayOffsets))
-	admin(protocol.RequestGetTimerCheckPoint, acl.Node, rpc.Handle(svc.timerCheckpoint))
-	admin(protocol.RequestGetTimerMetrics, acl.Cluster(acl.Get), rpc.Handle(svc.timerMetrics))
-	admin(protocol.RequestSwitchTimerEngine, acl.Cluster(acl.Update), rpc.Handle(svc.switchTimerEngine))
+	admin(codec.RequestGetAllDelayOffset, acl.Node, rpc.Handle(svc.allDelayOffsets))
+	admin(codec.RequestGetTimerCheckPoint, acl.Node, rpc.Handle(svc.timerCheckpoint))
+	admin(codec.RequestGetTimerMetrics, acl.Cluster(acl.Get), rpc.Handle(svc.timerMetrics))
+	admin(codec.RequestSwitchTimerEngine, acl.Cluster(acl.Update), rpc.Handle(svc.switchTimerEngine))
 }
 
 // Load implements [feature.Feature].

@@ -13,6 +13,7 @@ import (
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -63,7 +64,7 @@ func parseRecallHandle(text string) (h recallHandle, err error) {
 const recallTag = "_RECALL_TAG_"
 
 // recallMessage answers 370, which cancels a timed message. It answers as soon as the recall is stored.
-func (svc *Service) recallMessage(x *rpc.Exchange, h *protocol.RecallMessageHeader) error {
+func (svc *Service) recallMessage(x *rpc.Exchange, h *codec.RecallMessageHeader) error {
 	c := svc.Conf()
 	x.Resp.Add(names.PropRegion, c.RegionID)
 	switch {

@@ -24,6 +24,7 @@ import (
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/tables"
 	"rmq/internal/disk/evidence"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -131,7 +132,7 @@ func (s *ScheduleService) load() error {
 // adopt replaces the progress with that of a document. It does nothing while this node delivers.
 func (s *ScheduleService) adopt(doc []byte) error {
 	var f delayOffsets
-	if err := protocol.DecodeBody(doc, &f); err != nil {
+	if err := codec.DecodeBody(doc, &f); err != nil {
 		return err
 	}
 

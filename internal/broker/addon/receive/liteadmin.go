@@ -14,6 +14,7 @@ import (
 	"rmq/internal/broker/core/metadata"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -69,7 +70,7 @@ func (svc *Service) currentIndex(topic string) (*lite.Index, error) {
 func (svc *Service) brokerLiteInfo(x *rpc.Exchange, _ *rpc.NoHeader) error {
 	svc.Lites.match()
 	clients, subscriptions := svc.Lites.subs.Len()
-	info := protocol.BrokerLiteInfo{
+	info := codec.BrokerLiteInfo{
 		StoreType:             "default",
 		MaxLmqNum:             -1,
 		CurrentLmqNum:         int64(svc.Lites.Count()),
@@ -102,13 +103,13 @@ func (svc *Service) brokerLiteInfo(x *rpc.Exchange, _ *rpc.NoHeader) error {
 }
 
 // parentTopicInfo answers 200075.
-func (svc *Service) parentTopicInfo(x *rpc.Exchange, h *protocol.ParentTopicHeader) error {
+func (svc *Service) parentTopicInfo(x *rpc.Exchange, h *codec.ParentTopicHeader) error {
 	c := svc.meta.Topics.Get(h.Topic)
 	index, err := svc.currentIndex(h.Topic)
 	if err != nil || c == nil {
 		return err
 	}
-	info := protocol.ParentTopicInfo{
+	info := codec.ParentTopicInfo{
 		Topic:          h.Topic,
 		TTL:            c.LiteExpiration(),
 		Groups:         append([]string{}, svc.LiteGroups()[h.Topic]...),
@@ -122,17 +123,17 @@ func (svc *Service) parentTopicInfo(x *rpc.Exchange, h *protocol.ParentTopicHead
 }
 
 // liteTopicInfo answers 200076.
-func (svc *Service) liteTopicInfo(x *rpc.Exchange, h *protocol.LiteTopicHeader) error {
+func (svc *Service) liteTopicInfo(x *rpc.Exchange, h *codec.LiteTopicHeader) error {
 	index, err := svc.currentIndex(h.ParentTopic)
 	if err != nil {
 		return err
 	}
 
 	id := lite.IDOf(h.LiteTopic)
-	info := protocol.LiteTopicInfo{
+	info := codec.LiteTopicInfo{
 		ParentTopic: h.ParentTopic,
 		LiteTopic:   h.LiteTopic,
-		Subscriber:  []protocol.ClientGroup{},
+		Subscriber:  []codec.ClientGroup{},
 	}
 	if last, ok := index.Last(id); ok {
 		first, _, err := index.Seek(id, 0)
@@ -157,7 +158,7 @@ func (svc *Service) liteTopicInfo(x *rpc.Exchange, h *protocol.LiteTopicHeader) 
 			clients = []string{"*"}
 		}
 		for _, client := range clients {
-			subscriber := protocol.ClientGroup{ClientID: client, Group: group}
+			subscriber := codec.ClientGroup{ClientID: client, Group: group}
 			info.Subscriber = append(info.Subscriber, subscriber)
 		}
 	}
@@ -178,7 +179,7 @@ func (svc *Service) boundGroup(name string) (*protocol.SubscriptionGroupConfig, 
 }
 
 // liteClientInfo answers 200077.
-func (svc *Service) liteClientInfo(x *rpc.Exchange, h *protocol.LiteClientHeader) error {
+func (svc *Service) liteClientInfo(x *rpc.Exchange, h *codec.LiteClientHeader) error {
 	g, err := svc.boundGroup(h.Group)
 	if err != nil {
 		return err
@@ -188,7 +189,7 @@ func (svc *Service) liteClientInfo(x *rpc.Exchange, h *protocol.LiteClientHeader
 			h.Group, g.LiteParent(), h.ParentTopic)
 	}
 
-	info := protocol.LiteClientInfo{
+	info := codec.LiteClientInfo{
 		ParentTopic:    h.ParentTopic,
 		Group:          h.Group,
 		ClientID:       h.ClientID,
@@ -332,7 +333,7 @@ func (s *liteTopics) ProgressOf(g *protocol.SubscriptionGroupConfig, queueID int
 		End:     end,
 		Oldest:  end,
 		Waiting: end,
-		Mode:    protocol.ProgressLite,
+		Mode:    codec.ProgressLite,
 	}
 	if queueID != lite.Queue {
 		return p
@@ -400,7 +401,7 @@ func (s *liteTopics) forgetLag(group string) {
 }
 
 // liteGroupInfo answers 200078.
-func (svc *Service) liteGroupInfo(x *rpc.Exchange, h *protocol.LiteGroupHeader) error {
+func (svc *Service) liteGroupInfo(x *rpc.Exchange, h *codec.LiteGroupHeader) error {
 	g, err := svc.boundGroup(h.Group)
 	if err != nil {
 		return err
@@ -411,7 +412,7 @@ func (svc *Service) liteGroupInfo(x *rpc.Exchange, h *protocol.LiteGroupHeader) 
 		return err
 	}
 
-	info := protocol.LiteGroupInfo{
+	info := codec.LiteGroupInfo{
 		Group:                       h.Group,
 		ParentTopic:                 b.Topic,
 		LiteTopic:                   h.LiteTopic,
@@ -441,7 +442,7 @@ func (svc *Service) liteGroupInfo(x *rpc.Exchange, h *protocol.LiteGroupHeader) 
 }
 
 // describeLiteTopic fills info with the lag and offsets of a group in info.LiteTopic.
-func (svc *Service) describeLiteTopic(info *protocol.LiteGroupInfo, x *lite.Index, b lite.Binding) {
+func (svc *Service) describeLiteTopic(info *codec.LiteGroupInfo, x *lite.Index, b lite.Binding) {
 	id := lite.IDOf(info.LiteTopic)
 	last, ok := x.Last(id)
 	if !ok {
@@ -468,15 +469,15 @@ func (svc *Service) describeLiteTopic(info *protocol.LiteGroupInfo, x *lite.Inde
 }
 
 // describeLags converts lags for the answer. It reads the names of the lite topics from their messages.
-func (svc *Service) describeLags(b lite.Binding, lags []liteLag) []protocol.LiteLag {
-	all := []protocol.LiteLag{}
+func (svc *Service) describeLags(b lite.Binding, lags []liteLag) []codec.LiteLag {
+	all := []codec.LiteLag{}
 	for _, lag := range lags {
 		rec, _ := svc.store.RecordAt(b.Topic, lite.Queue, lag.oldest)
 		if rec == nil {
 			continue // retention has just removed it, or it cannot be read
 		}
 		stored := svc.store.StoreTimeOr(b.Topic, lite.Queue, lag.oldest, -1)
-		all = append(all, protocol.LiteLag{
+		all = append(all, codec.LiteLag{
 			LiteTopic:                   string(LiteTopicOf(rec)),
 			LagCount:                    lag.count,
 			EarliestUnconsumedTimestamp: stored,
@@ -486,7 +487,7 @@ func (svc *Service) describeLags(b lite.Binding, lags []liteLag) []protocol.Lite
 }
 
 // triggerLiteDispatch answers 200079: the members of a group look at all their lite topics again.
-func (svc *Service) triggerLiteDispatch(_ *rpc.Exchange, h *protocol.LiteDispatchHeader) error {
+func (svc *Service) triggerLiteDispatch(_ *rpc.Exchange, h *codec.LiteDispatchHeader) error {
 	if _, err := svc.boundGroup(h.Group); err != nil {
 		return err
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"rmq/internal/broker/addon/receive/lite"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // The index has no names, so a listing reads a message of each lite topic. These limits keep it cheap.
@@ -19,13 +19,13 @@ const (
 
 // listLiteTopics fills info with the lite topics that h selects: the one with exactly that name, then those with the
 // newest messages.
-func (svc *Service) listLiteTopics(info *protocol.ParentTopicInfo, x *lite.Index, h *protocol.ParentTopicHeader) {
+func (svc *Service) listLiteTopics(info *codec.ParentTopicInfo, x *lite.Index, h *codec.ParentTopicHeader) {
 	list := func(name string) {
 		id := lite.IDOf(name)
 		last, ok := x.Last(id)
 		first, _, err := x.Seek(id, 0)
 		if ok && err == nil {
-			info.LiteTopics = append(info.LiteTopics, protocol.ListedLiteTopic{
+			info.LiteTopics = append(info.LiteTopics, codec.ListedLiteTopic{
 				Name:          name,
 				Messages:      last.Number + 1 - first.Number,
 				LastTimestamp: svc.store.StoreTimeOr(h.Topic, lite.Queue, last.Offset, 0),

@@ -12,6 +12,7 @@ import (
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/disk/evidence"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -34,9 +35,9 @@ type liteCall struct {
 }
 
 // popLite answers 200070.
-func (svc *Service) popLite(c *remoting.Conn, req *protocol.Command) *protocol.Command {
-	var h protocol.PopLiteHeader
-	if err := protocol.DecodeExt(req, &h); err != nil {
+func (svc *Service) popLite(c *remoting.Conn, req *codec.Command) *codec.Command {
+	var h codec.PopLiteHeader
+	if err := codec.DecodeExt(req, &h); err != nil {
 		return reject.New(protocol.ResponseSystemError, err.Error()).Answer(req)
 	}
 
@@ -47,7 +48,7 @@ func (svc *Service) popLite(c *remoting.Conn, req *protocol.Command) *protocol.C
 		conn:  c,
 		req:   req,
 		began: time.Now(),
-		h: protocol.PopMessageHeader{
+		h: codec.PopMessageHeader{
 			ConsumerGroup: h.ConsumerGroup,
 			Topic:         h.Topic,
 			QueueID:       -1,
@@ -346,10 +347,10 @@ func (p *liteCall) add(x *lite.Index, q *pop.Queue, t *pop.Take, records [][]byt
 // answer sends the messages that were taken, and records the attempt in case the client repeats it.
 func (p *liteCall) answer() {
 	p.s.svc.Lites.subs.Gave(p.reader, p.h.AttemptID)
-	p.send(protocol.PopLiteResponse{
+	p.send(codec.PopLiteResponse{
 		PopTime:        p.popTime,
 		InvisibleTime:  p.h.InvisibleTime,
-		ReviveQid:      protocol.ReviveQueueOrdered,
+		ReviveQid:      codec.ReviveQueueOrdered,
 		OrderCountInfo: strings.Join(p.counts, ";"),
 	})
 }
@@ -413,7 +414,7 @@ func (s *liteTopics) endWaiting(match func(p *popCall) bool) {
 }
 
 // delivered finds the message of a lite topic that h names.
-func (s *liteTopics) delivered(h *protocol.AckMessageHeader, taken int64) (delivery, error) {
+func (s *liteTopics) delivered(h *codec.AckMessageHeader, taken int64) (delivery, error) {
 	x := s.Index(h.Topic)
 	if x == nil {
 		return delivery{}, errTaken

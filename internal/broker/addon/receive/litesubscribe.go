@@ -14,6 +14,7 @@ import (
 	"rmq/internal/broker/core/lead"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -69,8 +70,8 @@ func (svc *Service) liteGroup(name, topic, client string) (*protocol.Subscriptio
 
 // subscribeLite answers 200071: clients change the lite topics that they consume.
 func (svc *Service) subscribeLite(x *rpc.Exchange, _ *rpc.NoHeader) error {
-	var b protocol.LiteSubscriptionBody
-	if err := protocol.DecodeBody(x.Req.Body, &b); err != nil {
+	var b codec.LiteSubscriptionBody
+	if err := codec.DecodeBody(x.Req.Body, &b); err != nil {
 		return reject.Invalidf("subscriptions to lite topics: %v", err)
 	}
 	if len(b.SubscriptionSet) == 0 {
@@ -98,7 +99,7 @@ func (svc *Service) subscribeLite(x *rpc.Exchange, _ *rpc.NoHeader) error {
 }
 
 // changeSubscription applies one action of a client to its subscriptions.
-func (svc *Service) changeSubscription(conn *remoting.Conn, s *protocol.LiteSubscription) error {
+func (svc *Service) changeSubscription(conn *remoting.Conn, s *codec.LiteSubscription) error {
 	group, err := svc.liteGroup(s.Group, s.Topic, s.ClientID)
 	if err != nil {
 		return err
@@ -122,33 +123,33 @@ func (svc *Service) changeSubscription(conn *remoting.Conn, s *protocol.LiteSubs
 		_, subscriptions := svc.Lites.subs.Len()
 		r.Limit = min(r.Limit, subscriptions)
 	}
-	adds := s.Action == protocol.LitePartialAdd || s.Action == protocol.LiteCompleteAdd
+	adds := s.Action == codec.LitePartialAdd || s.Action == codec.LiteCompleteAdd
 	switch {
 	case adds && !group.ConsumeEnable:
 		return reject.Errorf(protocol.ResponseNoPermission,
 			"consumer group %s may not consume: see mqadmin updateSubGroup -s true", s.Group)
-	case s.Action == protocol.LitePartialAdd && group.LiteWildcard() && len(r.Names) > 0:
+	case s.Action == codec.LitePartialAdd && group.LiteWildcard() && len(r.Names) > 0:
 		return reject.Errorf(protocol.ResponseIllegalOperation,
 			"consumer group %s gets all lite topics (%s), and subscribes to none", s.Group, protocol.AttrLiteWildcard)
 	case adds && group.LiteWildcard():
 		// A wildcard group gets every lite topic, so there is nothing to record.
 		return nil
-	case s.Action == protocol.LitePartialAdd:
+	case s.Action == codec.LitePartialAdd:
 		replay := group.Attributes[protocol.AttrLiteResetExclusive] == "true"
 		return svc.Lites.add(r, s.OffsetOption, replay)
-	case s.Action == protocol.LiteCompleteAdd:
+	case s.Action == codec.LiteCompleteAdd:
 		added, lost, err := svc.Lites.subs.Replace(r)
 		svc.Lites.subs.Announce(r.Binding, added...)
 		notifyLosses(r.Group, lost)
 		return err
-	case s.Action == protocol.LitePartialRemove:
+	case s.Action == codec.LitePartialRemove:
 		for _, id := range svc.Lites.subs.Remove(r) {
 			if group.Attributes[protocol.AttrLiteResetUnsubscribe] == "true" {
 				svc.Lites.move(r.Binding, id, 0)
 			}
 		}
 		return nil
-	case s.Action == protocol.LiteCompleteRemove:
+	case s.Action == codec.LiteCompleteRemove:
 		svc.Lites.subs.Forget(r.Binding, r.Client)
 		return nil
 	}
@@ -157,7 +158,7 @@ func (svc *Service) changeSubscription(conn *remoting.Conn, s *protocol.LiteSubs
 
 // add subscribes a client. With replay, a lite topic that it takes over from another member starts again at its first
 // message.
-func (s *liteTopics) add(r *lite.Request, start *protocol.OffsetOption, replay bool) error {
+func (s *liteTopics) add(r *lite.Request, start *codec.OffsetOption, replay bool) error {
 	ids := make([]lite.ID, len(r.Names))
 	for i, name := range r.Names {
 		ids[i] = lite.IDOf(name)
@@ -194,9 +195,9 @@ func (s *liteTopics) add(r *lite.Request, start *protocol.OffsetOption, replay b
 func (s *liteTopics) starts(
 	topic string,
 	ids []lite.ID,
-	o *protocol.OffsetOption,
+	o *codec.OffsetOption,
 ) (offsets []int64, err error) {
-	resume := protocol.OffsetOption{Type: protocol.OffsetByPolicy, Value: protocol.PolicyLast}
+	resume := codec.OffsetOption{Type: codec.OffsetByPolicy, Value: codec.PolicyLast}
 	if o == nil || *o == resume {
 		return nil, nil
 	}
@@ -234,21 +235,21 @@ func (s *liteTopics) startOffset(
 	x *lite.Index,
 	topic string,
 	id lite.ID,
-	o *protocol.OffsetOption,
+	o *codec.OffsetOption,
 ) (int64, error) {
 	end := x.Next()
 	number := o.Value
 	switch {
-	case o.Type == protocol.OffsetByPolicy && o.Value == protocol.PolicyMin:
+	case o.Type == codec.OffsetByPolicy && o.Value == codec.PolicyMin:
 		return 0, nil
-	case o.Type == protocol.OffsetByPolicy && o.Value == protocol.PolicyMax:
+	case o.Type == codec.OffsetByPolicy && o.Value == codec.PolicyMax:
 		return end, nil
-	case o.Type == protocol.OffsetByTime:
+	case o.Type == codec.OffsetByTime:
 		return s.svc.store.OffsetByTime(topic, lite.Queue, o.Value, engine.LowerBound)
-	case o.Type == protocol.OffsetByTail:
+	case o.Type == codec.OffsetByTail:
 		last, _ := x.Last(id)
 		number = last.Number + 1 - o.Value
-	case o.Type != protocol.OffsetByNumber:
+	case o.Type != codec.OffsetByNumber:
 		return 0, reject.Invalidf("the start offset is %.40q %d, use POLICY 0 to 2, OFFSET, TAIL_N or TIMESTAMP",
 			o.Type, o.Value)
 	}
@@ -275,9 +276,9 @@ func notifyLosses(group string, lost []lite.Loss) {
 		if !ok {
 			continue
 		}
-		req := protocol.NewRequest(protocol.RequestNotifyUnsubscribeLite)
+		req := codec.NewRequest(codec.RequestNotifyUnsubscribeLite)
 		req.MarkOneway()
-		protocol.EncodeExt(req, protocol.UnsubscribeLiteHeader{
+		codec.EncodeExt(req, codec.UnsubscribeLiteHeader{
 			LiteTopic:     l.Name,
 			ConsumerGroup: group,
 			ClientID:      l.Client,

@@ -14,6 +14,7 @@ import (
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/broker/core/tables"
 	"rmq/internal/replica/ha"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -54,7 +55,7 @@ type delivery struct {
 }
 
 // delivered finds the message that h refers to.
-func (svc *Service) delivered(h *protocol.AckMessageHeader) (d delivery, err error) {
+func (svc *Service) delivered(h *codec.AckMessageHeader) (d delivery, err error) {
 	if no := svc.lead.NotReady(); no != nil {
 		return d, reject.Errorf(protocol.ResponseServiceNotAvailable, "%s", no.Remark)
 	}
@@ -108,7 +109,7 @@ func (svc *Service) saveState(s *tables.Saver) error {
 }
 
 // ackMessage answers 200051: it acknowledges one message.
-func (svc *Service) ackMessage(_ *rpc.Exchange, h *protocol.AckMessageHeader) error {
+func (svc *Service) ackMessage(_ *rpc.Exchange, h *codec.AckMessageHeader) error {
 	d, err := svc.delivered(h)
 	switch {
 	case h.DeadLetter && errors.Is(err, errTaken):
@@ -133,8 +134,8 @@ func (svc *Service) ackMessage(_ *rpc.Exchange, h *protocol.AckMessageHeader) er
 
 // batchAck answers 200151: it acknowledges messages of several pops.
 func (svc *Service) batchAck(x *rpc.Exchange, _ *rpc.NoHeader) error {
-	var b protocol.BatchAckBody
-	if err := protocol.DecodeBody(x.Req.Body, &b); err != nil {
+	var b codec.BatchAckBody
+	if err := codec.DecodeBody(x.Req.Body, &b); err != nil {
 		return fmt.Errorf("messages to acknowledge: %w", err)
 	}
 	if no := svc.lead.NotReady(); no != nil {
@@ -188,14 +189,14 @@ func (svc *Service) batchAck(x *rpc.Exchange, _ *rpc.NoHeader) error {
 }
 
 // pollingInfo answers 200055.
-func (svc *Service) pollingInfo(x *rpc.Exchange, h *protocol.PollingInfoHeader) error {
+func (svc *Service) pollingInfo(x *rpc.Exchange, h *codec.PollingInfoHeader) error {
 	waiting := svc.PopHolds.Waiting(h.Topic, h.ConsumerGroup, h.QueueID)
-	return x.Ext(protocol.PollingInfoResponse{PollingNum: waiting})
+	return x.Ext(codec.PollingInfoResponse{PollingNum: waiting})
 }
 
 // changeInvisibleTime answers 200053: it sets a new time for the redelivery of a message.
-func (svc *Service) changeInvisibleTime(x *rpc.Exchange, h *protocol.ChangeInvisibleTimeHeader) error {
-	d, err := svc.delivered(&protocol.AckMessageHeader{
+func (svc *Service) changeInvisibleTime(x *rpc.Exchange, h *codec.ChangeInvisibleTimeHeader) error {
+	d, err := svc.delivered(&codec.AckMessageHeader{
 		ConsumerGroup: h.ConsumerGroup,
 		Topic:         h.Topic,
 		QueueID:       h.QueueID,
@@ -229,7 +230,7 @@ func (svc *Service) changeInvisibleTime(x *rpc.Exchange, h *protocol.ChangeInvis
 	if d.q.IsLite() {
 		svc.Lites.offerAt(d.q, due)
 	}
-	return x.Ext(protocol.ChangeInvisibleTimeResponse{
+	return x.Ext(codec.ChangeInvisibleTimeResponse{
 		PopTime:       d.taken,
 		InvisibleTime: due + offset - d.taken,
 	})

@@ -13,6 +13,7 @@ import (
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/broker/core/tables"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -23,7 +24,7 @@ type requestModes struct {
 	saver tables.Saver
 
 	mu sync.RWMutex
-	of protocol.RequestModes
+	of codec.RequestModes
 }
 
 func newRequestModes(log tables.MetaLog) *requestModes {
@@ -39,7 +40,7 @@ func newRequestModes(log tables.MetaLog) *requestModes {
 func (m *requestModes) encode() []byte {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	return protocol.EncodeBody(m.of)
+	return codec.EncodeBody(m.of)
 }
 
 func (m *requestModes) load() error {
@@ -48,8 +49,8 @@ func (m *requestModes) load() error {
 
 // read replaces the modes with those in a document.
 func (m *requestModes) read(doc []byte) error {
-	var of protocol.RequestModes
-	if err := protocol.DecodeBody(doc, &of); err != nil {
+	var of codec.RequestModes
+	if err := codec.DecodeBody(doc, &of); err != nil {
 		return err
 	}
 	m.mu.Lock()
@@ -68,13 +69,13 @@ func (m *requestModes) adopt(doc []byte) (err error) {
 }
 
 // set records the mode of a group in a topic, and saves the document.
-func (m *requestModes) set(r protocol.RequestMode) error {
+func (m *requestModes) set(r codec.RequestMode) error {
 	m.mu.Lock()
 	if m.of.Table == nil {
-		m.of.Table = map[string]map[string]protocol.RequestMode{}
+		m.of.Table = map[string]map[string]codec.RequestMode{}
 	}
 	if m.of.Table[r.Topic] == nil {
-		m.of.Table[r.Topic] = map[string]protocol.RequestMode{}
+		m.of.Table[r.Topic] = map[string]codec.RequestMode{}
 	}
 	m.of.Table[r.Topic][r.ConsumerGroup] = r
 	m.mu.Unlock()
@@ -84,7 +85,7 @@ func (m *requestModes) set(r protocol.RequestMode) error {
 }
 
 // get returns how the members of a group get the messages of a topic.
-func (m *requestModes) get(group, topic string) protocol.RequestMode {
+func (m *requestModes) get(group, topic string) codec.RequestMode {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.of.Table[topic][group]
@@ -92,12 +93,12 @@ func (m *requestModes) get(group, topic string) protocol.RequestMode {
 
 // setRequestMode answers 401.
 func (svc *Service) setRequestMode(x *rpc.Exchange, _ *rpc.NoHeader) error {
-	var r protocol.RequestMode
-	if err := protocol.DecodeBody(x.Req.Body, &r); err != nil {
+	var r codec.RequestMode
+	if err := codec.DecodeBody(x.Req.Body, &r); err != nil {
 		return fmt.Errorf("mode of a consumer group: %w", err)
 	}
 	switch {
-	case r.Mode != protocol.ModePull && r.Mode != protocol.ModePop:
+	case r.Mode != codec.ModePull && r.Mode != codec.ModePop:
 		return reject.Invalidf("the mode is %q, use PULL or POP", r.Mode)
 	case strings.HasPrefix(r.Topic, message.RetryPrefix):
 		return reject.Errorf(protocol.ResponseNoPermission, "retry topics are always pulled: %s", r.Topic)
@@ -120,8 +121,8 @@ const assignWait = time.Second
 
 // queryAssignment answers 400: the queues of one member of a group.
 func (svc *Service) queryAssignment(x *rpc.Exchange, _ *rpc.NoHeader) error {
-	var q protocol.QueryAssignmentBody
-	if err := protocol.DecodeBody(x.Req.Body, &q); err != nil {
+	var q codec.QueryAssignmentBody
+	if err := codec.DecodeBody(x.Req.Body, &q); err != nil {
 		return fmt.Errorf("member of a consumer group: %w", err)
 	}
 	queues, err := svc.queuesOf(q.Topic)
@@ -135,14 +136,14 @@ func (svc *Service) queryAssignment(x *rpc.Exchange, _ *rpc.NoHeader) error {
 		return nil
 	}
 
-	mode := protocol.ModePull
+	mode := codec.ModePull
 	set := svc.modes.get(q.ConsumerGroup, q.Topic)
 	clients := svc.clients.Consumers.ClientIDs(q.ConsumerGroup)
 	switch {
-	case q.MessageModel == protocol.Broadcasting:
+	case q.MessageModel == codec.Broadcasting:
 		// Every member pulls all queues.
-	case set.Mode == protocol.ModePop:
-		mode = protocol.ModePop
+	case set.Mode == codec.ModePop:
+		mode = codec.ModePop
 		queues, err = sharePopped(q.StrategyName, q.ClientID, queues, clients, int(set.PopShareQueueNum))
 	default:
 		queues, err = share(q.StrategyName, q.ClientID, queues, clients)
@@ -151,9 +152,9 @@ func (svc *Service) queryAssignment(x *rpc.Exchange, _ *rpc.NoHeader) error {
 		return err
 	}
 
-	resp := protocol.QueryAssignmentResponse{Assignments: []protocol.QueueAssignment{}}
+	resp := codec.QueryAssignmentResponse{Assignments: []codec.QueueAssignment{}}
 	for _, queue := range queues {
-		resp.Assignments = append(resp.Assignments, protocol.QueueAssignment{
+		resp.Assignments = append(resp.Assignments, codec.QueueAssignment{
 			Queue: queue,
 			Mode:  mode,
 		})

@@ -3,8 +3,8 @@ package receive
 import (
 	"rmq/engine"
 	"rmq/internal/base/borrow"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
-	"rmq/remoting/protocol"
 )
 
 // popBody is the records of a response. Those in a mapping stay there until it is sent.
@@ -20,7 +20,7 @@ func (b *popBody) add(rec []byte) {
 }
 
 // reply sends resp with this body, or returns [engine.ErrRevoked].
-func (b *popBody) reply(c *remoting.Conn, req, resp *protocol.Command) error {
+func (b *popBody) reply(c *remoting.Conn, req, resp *codec.Command) error {
 	return borrow.UseAll(b.reads, func() { c.ReplyBorrowed(req, resp, b.records) })
 }
 

@@ -11,6 +11,7 @@ import (
 	"rmq/internal/broker/core/longpoll"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -121,7 +122,7 @@ func (s *popHolds) drop(cs *popConn) {
 }
 
 // cancelPop answers CANCEL_POP. A pop whose client has gone would keep its memory, and take messages from the others.
-func (svc *Service) cancelPop(x *rpc.Exchange, h *protocol.CancelPopHeader) error {
+func (svc *Service) cancelPop(x *rpc.Exchange, h *codec.CancelPopHeader) error {
 	cs := svc.Conns.Of(rpc.StateOf(x.Conn))
 	meant := func(call *popCall) bool {
 		return call.cs == cs && call.req.Opaque == h.Opaque

@@ -20,6 +20,7 @@ import (
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/disk/evidence"
 	"rmq/internal/server/quota"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -50,8 +51,8 @@ type popCall struct {
 	s      *PopState
 	conn   *remoting.Conn
 	cs     *popConn
-	req    *protocol.Command
-	h      protocol.PopMessageHeader
+	req    *codec.Command
+	h      codec.PopMessageHeader
 	filter pull.PullParams // topic, group and subscription
 	screen pull.Screen     // of the queue that is being read
 	tags   []string        // the wanted tags, see accepts
@@ -85,9 +86,9 @@ type popCall struct {
 }
 
 // popMessage answers 200050.
-func (svc *Service) popMessage(c *remoting.Conn, req *protocol.Command) *protocol.Command {
-	var h protocol.PopMessageHeader
-	if err := protocol.DecodeExt(req, &h); err != nil {
+func (svc *Service) popMessage(c *remoting.Conn, req *codec.Command) *codec.Command {
+	var h codec.PopMessageHeader
+	if err := codec.DecodeExt(req, &h); err != nil {
 		return reject.New(protocol.ResponseSystemError, err.Error()).Answer(req)
 	}
 	return svc.servePop(&popCall{
@@ -98,7 +99,7 @@ func (svc *Service) popMessage(c *remoting.Conn, req *protocol.Command) *protoco
 }
 
 // servePop checks a call and runs it. It returns only a refusal of the check: run sends every other answer itself.
-func (svc *Service) servePop(call *popCall) *protocol.Command {
+func (svc *Service) servePop(call *popCall) *codec.Command {
 	call.s = svc.Pops
 	call.began = time.Now()
 	if !svc.lead.Settled() && call.relay() {
@@ -115,12 +116,12 @@ func (svc *Service) servePop(call *popCall) *protocol.Command {
 }
 
 // peekMessage answers 200052: the messages that a pop would get now.
-func (svc *Service) peekMessage(c *remoting.Conn, req *protocol.Command) *protocol.Command {
-	var h protocol.PeekMessageHeader
-	if err := protocol.DecodeExt(req, &h); err != nil {
+func (svc *Service) peekMessage(c *remoting.Conn, req *codec.Command) *codec.Command {
+	var h codec.PeekMessageHeader
+	if err := codec.DecodeExt(req, &h); err != nil {
 		return reject.New(protocol.ResponseSystemError, err.Error()).Answer(req)
 	}
-	asPop := protocol.PopMessageHeader{
+	asPop := codec.PopMessageHeader{
 		ConsumerGroup: h.ConsumerGroup,
 		Topic:         h.Topic,
 		QueueID:       h.QueueID,
@@ -135,12 +136,12 @@ func (svc *Service) peekMessage(c *remoting.Conn, req *protocol.Command) *protoc
 }
 
 // notification answers 200054: whether there is a message to pop, as soon as there is one.
-func (svc *Service) notification(c *remoting.Conn, req *protocol.Command) *protocol.Command {
-	var h protocol.NotificationHeader
-	if err := protocol.DecodeExt(req, &h); err != nil {
+func (svc *Service) notification(c *remoting.Conn, req *codec.Command) *codec.Command {
+	var h codec.NotificationHeader
+	if err := codec.DecodeExt(req, &h); err != nil {
 		return reject.New(protocol.ResponseSystemError, err.Error()).Answer(req)
 	}
-	asPop := protocol.PopMessageHeader{
+	asPop := codec.PopMessageHeader{
 		ConsumerGroup:  h.ConsumerGroup,
 		Topic:          h.Topic,
 		QueueID:        h.QueueID,
@@ -160,9 +161,9 @@ func (svc *Service) notification(c *remoting.Conn, req *protocol.Command) *proto
 }
 
 // notify answers a notification.
-func (p *popCall) notify(h protocol.NotificationResponse) {
-	resp := protocol.NewResponse(p.req, protocol.ResponseSuccess, "")
-	protocol.EncodeExt(resp, h)
+func (p *popCall) notify(h codec.NotificationResponse) {
+	resp := codec.NewResponse(p.req, protocol.ResponseSuccess, "")
+	codec.EncodeExt(resp, h)
 	p.conn.Reply(p.req, resp)
 }
 
@@ -217,7 +218,7 @@ func (p *popCall) check() *reject.Error {
 			p.tags = append(p.tags, strings.TrimSpace(tag))
 		}
 	}
-	return svc.pull.FilterOfRequest(&p.filter, &protocol.PullHeader{
+	return svc.pull.FilterOfRequest(&p.filter, &codec.PullHeader{
 		ExpressionType: []byte(h.ExpressionType),
 		Subscription:   []byte(h.Expression),
 	})
@@ -255,7 +256,7 @@ func (p *popCall) Run() {
 	p.listQueues()
 	if p.wants == toAwait {
 		if p.more() {
-			p.notify(protocol.NotificationResponse{HasMsg: true})
+			p.notify(codec.NotificationResponse{HasMsg: true})
 			return
 		}
 		svc.PopHolds.hold(p)
@@ -382,8 +383,8 @@ func sizeOf(records [][]byte) (size int) {
 
 // answerBeyond responds that the next batch is larger than MaxBytes.
 func (p *popCall) answerBeyond() {
-	resp := protocol.NewResponse(p.req, protocol.ResponsePullRetryImmediately, "the next batch is larger than maxBytes")
-	resp.AddInt(protocol.ExtBatchBytes, int64(p.beyond))
+	resp := codec.NewResponse(p.req, protocol.ResponsePullRetryImmediately, "the next batch is larger than maxBytes")
+	resp.AddInt(codec.ExtBatchBytes, int64(p.beyond))
 	p.conn.Reply(p.req, resp)
 }
 
@@ -790,7 +791,7 @@ func (p *popCall) add(q *pop.Queue, t *pop.Take, records [][]byte, before []int3
 
 // answer sends the messages that the run has found. There must be at least one.
 func (p *popCall) answer() {
-	h := protocol.PopMessageResponse{
+	h := codec.PopMessageResponse{
 		PopTime:         p.popTime,
 		InvisibleTime:   p.h.InvisibleTime,
 		RestNum:         p.rest,
@@ -798,7 +799,7 @@ func (p *popCall) answer() {
 		MsgOffsetInfo:   strings.Join(p.offsets, ";"),
 	}
 	if p.h.Order {
-		h.ReviveQid = protocol.ReviveQueueOrdered
+		h.ReviveQid = codec.ReviveQueueOrdered
 		h.OrderCountInfo = strings.Join(p.counts, ";")
 	}
 	p.send(h)
@@ -806,8 +807,8 @@ func (p *popCall) answer() {
 
 // send answers with the messages under a header.
 func (p *popCall) send(h any) {
-	resp := protocol.NewResponse(p.req, protocol.ResponseSuccess, "FOUND")
-	protocol.EncodeExt(resp, h)
+	resp := codec.NewResponse(p.req, protocol.ResponseSuccess, "FOUND")
+	codec.EncodeExt(resp, h)
 
 	svc := p.s.svc
 	stats := svc.Stats.Group([]byte(p.h.ConsumerGroup), []byte(p.h.Topic))
@@ -835,7 +836,7 @@ func (p *popCall) refuseWith(no *reject.Error) {
 	timedOut := no.Code == protocol.ResponsePollingTimeout
 	waitEnded := full || timedOut
 	if p.wants == toAwait && waitEnded {
-		p.notify(protocol.NotificationResponse{PollingFull: full})
+		p.notify(codec.NotificationResponse{PollingFull: full})
 		return
 	}
 	rpc.Reply(p.conn, p.req, no)

@@ -9,6 +9,7 @@ import (
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -56,7 +57,7 @@ func (p *popCall) askLeader(ctx context.Context) error {
 
 	var own *reject.Error
 	forward := rpc.Forward{From: p.conn, Req: again, Timeout: relayedPoll + rpc.LeaderWait, Cancel: p.cancelRequest}
-	resp := svc.mux.AwaitLeader(forward, func() *protocol.Command {
+	resp := svc.mux.AwaitLeader(forward, func() *codec.Command {
 		own = cmp.Or(p.s.svc.lead.NotReady(), reject.New(protocol.ResponsePollingTimeout, "no message yet"))
 		return nil
 	})
@@ -72,9 +73,9 @@ func (p *popCall) askLeader(ctx context.Context) error {
 }
 
 // cancelRequest keeps the leader from popping for a client that has gone. An ordered queue would stop for the invisible time.
-func (p *popCall) cancelRequest(opaque int32) *protocol.Command {
-	req := protocol.NewRequest(protocol.RequestCancelPop)
-	protocol.EncodeExt(req, protocol.CancelPopHeader{ConsumerGroup: p.h.ConsumerGroup, Topic: p.h.Topic, Opaque: opaque})
+func (p *popCall) cancelRequest(opaque int32) *codec.Command {
+	req := codec.NewRequest(codec.RequestCancelPop)
+	codec.EncodeExt(req, codec.CancelPopHeader{ConsumerGroup: p.h.ConsumerGroup, Topic: p.h.Topic, Opaque: opaque})
 	return req
 }
 

@@ -22,8 +22,8 @@ import (
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/broker/core/tables"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/message"
-	"rmq/remoting/protocol"
 )
 
 // Service serves the consumers of RocketMQ 5: pops and acknowledgements, of queues and of lite topics.
@@ -135,30 +135,30 @@ func New(
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
 	consume := m.Family(rpc.FamilyPull)
-	consume(protocol.RequestPopMessage, acl.Pull, svc.popMessage)
-	consume(protocol.RequestCancelPop, acl.Anyone, rpc.Handle(svc.cancelPop))
-	consume(protocol.RequestPeekMessage, acl.Pull, svc.peekMessage)
-	consume(protocol.RequestNotification, acl.Pull, svc.notification)
-	consume(protocol.RequestPollingInfo, acl.Pull, rpc.Handle(svc.pollingInfo))
-	consume(protocol.RequestPopLiteMessage, acl.Pull, svc.popLite)
-	consume(protocol.RequestLiteSubscriptionCtl, acl.SubscribeLite, rpc.Handle(svc.subscribeLite))
-	m.RefuseCode(protocol.RequestPopRollback, rpc.NotSupported(int32(protocol.RequestPopRollback)))
+	consume(codec.RequestPopMessage, acl.Pull, svc.popMessage)
+	consume(codec.RequestCancelPop, acl.Anyone, rpc.Handle(svc.cancelPop))
+	consume(codec.RequestPeekMessage, acl.Pull, svc.peekMessage)
+	consume(codec.RequestNotification, acl.Pull, svc.notification)
+	consume(codec.RequestPollingInfo, acl.Pull, rpc.Handle(svc.pollingInfo))
+	consume(codec.RequestPopLiteMessage, acl.Pull, svc.popLite)
+	consume(codec.RequestLiteSubscriptionCtl, acl.SubscribeLite, rpc.Handle(svc.subscribeLite))
+	m.RefuseCode(codec.RequestPopRollback, rpc.NotSupported(int32(codec.RequestPopRollback)))
 
 	finish := m.Family(rpc.FamilyAck)
-	finish(protocol.RequestAckMessage, acl.Pull, m.Awaiting(rpc.Handle(svc.ackMessage)))
-	finish(protocol.RequestChangeMessageInvisibleTime, acl.Pull, m.Awaiting(rpc.Handle(svc.changeInvisibleTime)))
-	finish(protocol.RequestBatchAckMessage, acl.AckBatch, m.Awaiting(rpc.Handle(svc.batchAck)))
+	finish(codec.RequestAckMessage, acl.Pull, m.Awaiting(rpc.Handle(svc.ackMessage)))
+	finish(codec.RequestChangeMessageInvisibleTime, acl.Pull, m.Awaiting(rpc.Handle(svc.changeInvisibleTime)))
+	finish(codec.RequestBatchAckMessage, acl.AckBatch, m.Awaiting(rpc.Handle(svc.batchAck)))
 
 	admin := m.Family(rpc.FamilyAdmin)
-	admin(protocol.RequestQueryAssignment, acl.QueryAssignment, m.ByLeader(rpc.Handle(svc.queryAssignment)))
-	admin(protocol.RequestSetMessageRequestMode, acl.SetMode, m.Leading(rpc.Handle(svc.setRequestMode)))
-	admin(protocol.RequestGetAllMessageRequestMode, acl.Cluster(acl.Get|acl.List), rpc.Handle(svc.allRequestModes))
-	admin(protocol.RequestGetBrokerLiteInfo, acl.Cluster(acl.Get), rpc.Handle(svc.brokerLiteInfo))
-	admin(protocol.RequestGetParentTopicInfo, acl.Topic("topic", acl.Get), rpc.Handle(svc.parentTopicInfo))
-	admin(protocol.RequestGetLiteTopicInfo, acl.Topic("parentTopic", acl.Get), rpc.Handle(svc.liteTopicInfo))
-	admin(protocol.RequestGetLiteClientInfo, acl.Group("group", acl.Get), rpc.Handle(svc.liteClientInfo))
-	admin(protocol.RequestGetLiteGroupInfo, acl.Group("group", acl.Get), rpc.Handle(svc.liteGroupInfo))
-	admin(protocol.RequestTriggerLiteDispatch, acl.Group("group", acl.Update), rpc.Handle(svc.triggerLiteDispatch))
+	admin(codec.RequestQueryAssignment, acl.QueryAssignment, m.ByLeader(rpc.Handle(svc.queryAssignment)))
+	admin(codec.RequestSetMessageRequestMode, acl.SetMode, m.Leading(rpc.Handle(svc.setRequestMode)))
+	admin(codec.RequestGetAllMessageRequestMode, acl.Cluster(acl.Get|acl.List), rpc.Handle(svc.allRequestModes))
+	admin(codec.RequestGetBrokerLiteInfo, acl.Cluster(acl.Get), rpc.Handle(svc.brokerLiteInfo))
+	admin(codec.RequestGetParentTopicInfo, acl.Topic("topic", acl.Get), rpc.Handle(svc.parentTopicInfo))
+	admin(codec.RequestGetLiteTopicInfo, acl.Topic("parentTopic", acl.Get), rpc.Handle(svc.liteTopicInfo))
+	admin(codec.RequestGetLiteClientInfo, acl.Group("group", acl.Get), rpc.Handle(svc.liteClientInfo))
+	admin(codec.RequestGetLiteGroupInfo, acl.Group("group", acl.Get), rpc.Handle(svc.liteGroupInfo))
+	admin(codec.RequestTriggerLiteDispatch, acl.Group("group", acl.Update), rpc.Handle(svc.triggerLiteDispatch))
 }
 
 // Load implements [feature.Feature].

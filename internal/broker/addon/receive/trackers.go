@@ -7,7 +7,7 @@ import (
 	"rmq/internal/broker/addon/receive/pop"
 	"rmq/internal/broker/core/clients"
 	"rmq/internal/broker/core/progress"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // popTracker implements [progress.Pops].
@@ -63,7 +63,7 @@ func (q trackedQueue) Progress(end int64) clients.Progress {
 		End:      max(end, open.Next), // the group may have popped since end was read
 		Oldest:   open.Low,
 		Waiting:  open.Visible,
-		Mode:     protocol.ProgressPop,
+		Mode:     codec.ProgressPop,
 		Retrying: open.Retrying,
 	}
 }

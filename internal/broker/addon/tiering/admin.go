@@ -8,6 +8,7 @@ import (
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -21,17 +22,17 @@ const (
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
 	admin := m.Family(rpc.FamilyAdmin)
-	admin(protocol.RequestGiveUpObject, acl.Cluster(acl.Update), rpc.Handle(svc.giveUp))
-	admin(protocol.RequestRenewBucket, acl.Cluster(acl.Update), rpc.Handle(svc.renew))
+	admin(codec.RequestGiveUpObject, acl.Cluster(acl.Update), rpc.Handle(svc.giveUp))
+	admin(codec.RequestRenewBucket, acl.Cluster(acl.Update), rpc.Handle(svc.renew))
 }
 
 // giveUp answers GIVE_UP_OBJECT.
-func (svc *Service) giveUp(x *rpc.Exchange, h *protocol.BucketLossHeader) error {
+func (svc *Service) giveUp(x *rpc.Exchange, h *codec.BucketLossHeader) error {
 	return svc.order(x, func(ctx context.Context) (tier.Loss, error) { return svc.tier.GiveUp(ctx, h.Key, h.AcceptLoss) })
 }
 
 // renew answers RENEW_BUCKET.
-func (svc *Service) renew(x *rpc.Exchange, h *protocol.BucketLossHeader) error {
+func (svc *Service) renew(x *rpc.Exchange, h *codec.BucketLossHeader) error {
 	return svc.order(x, func(ctx context.Context) (tier.Loss, error) { return svc.tier.Renew(ctx, h.AcceptLoss) })
 }
 
@@ -50,11 +51,11 @@ func (svc *Service) order(x *rpc.Exchange, f func(context.Context) (tier.Loss, e
 	if err != nil {
 		return reject.New(protocol.ResponseSystemError, err.Error())
 	}
-	body := protocol.BucketLoss{Object: loss.Object, Cause: loss.Cause, Oldest: loss.Oldest, Newest: loss.Newest}
+	body := codec.BucketLoss{Object: loss.Object, Cause: loss.Cause, Oldest: loss.Oldest, Newest: loss.Newest}
 	for _, r := range loss.Runs {
 		body.Messages += r.Next - r.First
 		if len(body.Ranges) < maxRanges {
-			body.Ranges = append(body.Ranges, protocol.LostRange{Topic: r.Topic, QueueID: r.Queue, First: r.First, Last: r.Next - 1})
+			body.Ranges = append(body.Ranges, codec.LostRange{Topic: r.Topic, QueueID: r.Queue, First: r.First, Last: r.Next - 1})
 		}
 	}
 	return x.Body(&body)

@@ -12,6 +12,7 @@ import (
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -119,9 +120,9 @@ const askTries = 3
 
 // Ask implements transaction.Broker.
 func (h Host) Ask(c *transaction.Check) error {
-	req := protocol.NewRequest(protocol.RequestCheckTransactionState)
+	req := codec.NewRequest(codec.RequestCheckTransactionState)
 	req.MarkOneway()
-	protocol.EncodeExt(req, protocol.CheckTransactionStateHeader{
+	codec.EncodeExt(req, codec.CheckTransactionStateHeader{
 		Topic:                names.TopicTransHalf,
 		TranStateTableOffset: c.Half,
 		CommitLogOffset:      c.Pos,

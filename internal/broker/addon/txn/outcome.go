@@ -11,6 +11,7 @@ import (
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/holdup"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
@@ -18,7 +19,7 @@ import (
 )
 
 // endRight ignores the topic of half messages, which Java 5.x repeats from a check. endTransaction checks the message's own.
-var endRight = acl.From(func(needs []acl.Need, req *protocol.Command) ([]acl.Need, error) {
+var endRight = acl.From(func(needs []acl.Need, req *codec.Command) ([]acl.Need, error) {
 	if topic, _ := req.Get("topic"); string(topic) == names.TopicTransHalf {
 		return needs, nil
 	}
@@ -28,13 +29,13 @@ var endRight = acl.From(func(needs []acl.Need, req *protocol.Command) ([]acl.Nee
 var namedTopicRight = acl.TopicIfNamed("topic", acl.Pub)
 
 // endTransaction takes the outcome of a transaction (37). An unknown one gets no answer.
-func (svc *Service) endTransaction(c *remoting.Conn, req *protocol.Command) *protocol.Command {
-	var h protocol.EndTransactionHeader
-	if err := protocol.DecodeExt(req, &h); err != nil {
+func (svc *Service) endTransaction(c *remoting.Conn, req *codec.Command) *codec.Command {
+	var h codec.EndTransactionHeader
+	if err := codec.DecodeExt(req, &h); err != nil {
 		return reject.New(protocol.ResponseSystemError, err.Error()).Answer(req)
 	}
 	outcome := message.SysFlag(h.CommitOrRollback)
-	notAsked := req.GetString(protocol.ExtNotAsked) != ""
+	notAsked := req.GetString(codec.ExtNotAsked) != ""
 	if outcome != message.FlagCommit && outcome != message.FlagRollback && !notAsked {
 		svc.Log.Debug("the outcome of a transaction is not known yet",
 			"group", h.ProducerGroup, "msgId", h.MsgID, "remark", req.Remark)
@@ -45,16 +46,16 @@ func (svc *Service) endTransaction(c *remoting.Conn, req *protocol.Command) *pro
 	}
 	if notAsked {
 		svc.Transact.NotAsked(h.TranStateTableOffset)
-		return protocol.NewResponse(req, protocol.ResponseSuccess, "")
+		return codec.NewResponse(req, protocol.ResponseSuccess, "")
 	}
 
 	// An outcome is one-way, so a producer cannot repeat it. During a hand-over it waits for the next leader.
 	forward := rpc.Forward{From: c, Req: req, Timeout: svc.AppendWait()}
-	return svc.mux.AwaitLeader(forward, func() *protocol.Command { return svc.endHere(c, req, &h) })
+	return svc.mux.AwaitLeader(forward, func() *codec.Command { return svc.endHere(c, req, &h) })
 }
 
 // endHere stores an outcome. It returns nil if the append will respond.
-func (svc *Service) endHere(c *remoting.Conn, req *protocol.Command, h *protocol.EndTransactionHeader) *protocol.Command {
+func (svc *Service) endHere(c *remoting.Conn, req *codec.Command, h *codec.EndTransactionHeader) *codec.Command {
 	if !svc.lead.TakesSends() {
 		return endAnswer(transaction.ErrNotMaster).Answer(req)
 	}
@@ -70,8 +71,8 @@ func (svc *Service) endHere(c *remoting.Conn, req *protocol.Command, h *protocol
 
 // endNow is endTransaction on the reader of the connection, which must not wait. It returns false if the request needs
 // an executor.
-func (svc *Service) endNow(c *remoting.Conn, req *protocol.Command) bool {
-	var h protocol.EndTransactionHeader
+func (svc *Service) endNow(c *remoting.Conn, req *codec.Command) bool {
+	var h codec.EndTransactionHeader
 	if !parseEnd(req, &h) || !svc.lead.TakesSends() || !svc.meta.Users.Guard.Unlimited(req) {
 		return false
 	}
@@ -91,9 +92,9 @@ func (svc *Service) endNow(c *remoting.Conn, req *protocol.Command) bool {
 	return true
 }
 
-// parseEnd reads the needed fields of the header of an outcome, in a fifth of the time of [protocol.DecodeExt]. If it
+// parseEnd reads the needed fields of the header of an outcome, in a fifth of the time of [codec.DecodeExt]. If it
 // returns false, the caller uses DecodeExt to get the error.
-func parseEnd(req *protocol.Command, h *protocol.EndTransactionHeader) bool {
+func parseEnd(req *codec.Command, h *codec.EndTransactionHeader) bool {
 	// seen has one bit for each of the five required fields.
 	const all = 1<<5 - 1
 	seen := 0
@@ -127,7 +128,7 @@ func parseEnd(req *protocol.Command, h *protocol.EndTransactionHeader) bool {
 	return seen == all
 }
 
-func endOf(h *protocol.EndTransactionHeader) *transaction.End {
+func endOf(h *codec.EndTransactionHeader) *transaction.End {
 	return &transaction.End{
 		Group:   h.ProducerGroup,
 		Half:    h.TranStateTableOffset,
@@ -156,7 +157,7 @@ func endAnswer(err error) *reject.Error {
 // mayResume limits a request with a topic to messages of that topic. It checks before the request is relayed,
 // because the leader takes a relayed request as a node's.
 func (svc *Service) mayResume(f rpc.Processor) rpc.Processor {
-	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+	return func(c *remoting.Conn, req *codec.Command) *codec.Command {
 		id, err := message.ParseID(req.GetString("msgId"))
 		if err == nil && req.GetString("topic") != "" {
 			if no := svc.meta.Allows(c, req, id.Pos, acl.Update); no != nil {
@@ -168,7 +169,7 @@ func (svc *Service) mayResume(f rpc.Processor) rpc.Processor {
 }
 
 // resumeCheck answers 323: a transaction that was given up is checked again.
-func (svc *Service) resumeCheck(_ *rpc.Exchange, h *protocol.ResumeCheckHalfMessageHeader) error {
+func (svc *Service) resumeCheck(_ *rpc.Exchange, h *codec.ResumeCheckHalfMessageHeader) error {
 	id, err := message.ParseID(h.MsgID)
 	if err != nil {
 		return reject.Errorf(protocol.ResponseSystemError, "the message id %s: %s", h.MsgID, err)
@@ -179,7 +180,7 @@ func (svc *Service) resumeCheck(_ *rpc.Exchange, h *protocol.ResumeCheckHalfMess
 }
 
 // transactionState answers GET_TRANSACTION_STATE, for those who may view the half message.
-func (svc *Service) transactionState(x *rpc.Exchange, h *protocol.ViewMessageHeader) error {
+func (svc *Service) transactionState(x *rpc.Exchange, h *codec.ViewMessageHeader) error {
 	if no := svc.meta.Allows(x.Conn, x.Req, h.Offset, acl.Sub|acl.Get); no != nil {
 		return no
 	}
@@ -193,7 +194,7 @@ func (svc *Service) transactionState(x *rpc.Exchange, h *protocol.ViewMessageHea
 }
 
 // resumeCheckRight requires a right to the topic of the request, or without one to the cluster.
-var resumeCheckRight = acl.From(func(needs []acl.Need, req *protocol.Command) ([]acl.Need, error) {
+var resumeCheckRight = acl.From(func(needs []acl.Need, req *codec.Command) ([]acl.Need, error) {
 	if req.GetString("topic") == "" {
 		return acl.Cluster(acl.Update).Needs(needs, req)
 	}

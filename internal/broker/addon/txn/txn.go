@@ -21,6 +21,7 @@ import (
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/disk/format"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/retire"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -59,12 +60,12 @@ func New(
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
 	// endNow ends a transaction on the reader if it can. Otherwise endTransaction does it on the executor.
-	m.Register(protocol.RequestEndTransaction, rpc.FamilyTransaction, endRight, svc.endTransaction)
-	m.Shortcut(protocol.RequestEndTransaction, svc.endNow)
+	m.Register(codec.RequestEndTransaction, rpc.FamilyTransaction, endRight, svc.endTransaction)
+	m.Shortcut(codec.RequestEndTransaction, svc.endNow)
 	resume := svc.mayResume(m.Relayed(rpc.Handle(svc.resumeCheck)))
-	m.Register(protocol.RequestResumeCheckHalfMessage, rpc.FamilyAdmin, resumeCheckRight, resume)
+	m.Register(codec.RequestResumeCheckHalfMessage, rpc.FamilyAdmin, resumeCheckRight, resume)
 	mayView := acl.TopicIfNamed("topic", acl.Sub|acl.Get)
-	m.Register(protocol.RequestGetTransactionState, rpc.FamilyQuery, mayView, rpc.Handle(svc.transactionState))
+	m.Register(codec.RequestGetTransactionState, rpc.FamilyQuery, mayView, rpc.Handle(svc.transactionState))
 }
 
 // Load implements [feature.Feature].

@@ -6,7 +6,7 @@ import (
 
 	"rmq/internal/broker/core/metrics"
 	"rmq/internal/broker/core/names"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Clients.
@@ -29,7 +29,7 @@ func (svc *Service) Collect(m metrics.Scrape) {
 	kindOf := func(ch *ClientChannel) clientKind {
 		return clientKind{
 			language: strings.ToLower(ch.Language.String()),
-			version:  protocol.VersionName(ch.Version),
+			version:  codec.VersionName(ch.Version),
 			protocol: cmp.Or(ch.Protocol, "remoting"),
 		}
 	}
@@ -70,9 +70,9 @@ func (svc *Service) Collect(m metrics.Scrape) {
 // consumeMode returns the name of a consume type in tools.
 func consumeMode(consumeType string) string {
 	switch consumeType {
-	case protocol.ConsumeActively:
+	case codec.ConsumeActively:
 		return "pull"
-	case protocol.ConsumePop:
+	case codec.ConsumePop:
 		return "pop"
 	}
 	return "push"

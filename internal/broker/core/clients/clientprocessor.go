@@ -10,6 +10,7 @@ import (
 	"rmq/internal/broker/core/metadata"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -68,8 +69,8 @@ func (svc *Service) hasLeft(x *rpc.Exchange, m membership) bool {
 
 // heartbeat answers 34: it registers the client in the groups that it names, and creates their retry topics.
 func (svc *Service) heartbeat(x *rpc.Exchange, _ *rpc.NoHeader) error {
-	var d protocol.HeartbeatData
-	if err := protocol.DecodeBody(x.Req.Body, &d); err != nil {
+	var d codec.HeartbeatData
+	if err := codec.DecodeBody(x.Req.Body, &d); err != nil {
 		return fmt.Errorf("heartbeat: %w", err)
 	}
 
@@ -80,8 +81,8 @@ func (svc *Service) heartbeat(x *rpc.Exchange, _ *rpc.NoHeader) error {
 		Language: x.Req.Language,
 		Version:  x.Req.Version,
 	}
-	if x.Req.GetString(protocol.ExtProtocol) == protocol.ClientGRPC {
-		ch.Protocol = protocol.ClientGRPC
+	if x.Req.GetString(codec.ExtProtocol) == codec.ClientGRPC {
+		ch.Protocol = codec.ClientGRPC
 	}
 
 	signed := x.Req.Clone()
@@ -114,19 +115,19 @@ func (svc *Service) heartbeat(x *rpc.Exchange, _ *rpc.NoHeader) error {
 		svc.closed(x.Conn)
 	default:
 	}
-	return x.Ext(protocol.HeartbeatResponse{SupportsV2: true, SubChange: true})
+	return x.Ext(codec.HeartbeatResponse{SupportsV2: true, SubChange: true})
 }
 
 // consumerHeartbeat registers one group of a heartbeat. A group that does not exist and may not be
 // created is left out.
-func (svc *Service) consumerHeartbeat(ch ClientChannel, d *protocol.ConsumerData, withoutSub bool) {
-	if d.ConsumeType == protocol.ConsumeActively && svc.Conf().RejectPullConsumers {
+func (svc *Service) consumerHeartbeat(ch ClientChannel, d *codec.ConsumerData, withoutSub bool) {
+	if d.ConsumeType == codec.ConsumeActively && svc.Conf().RejectPullConsumers {
 		return
 	}
 
 	// A lite group that this heartbeat creates is bound to the topic of its first subscription.
 	var attributes map[string]string
-	if d.MessageModel == protocol.LiteSelective && len(d.SubscriptionDataSet) > 0 {
+	if d.MessageModel == codec.LiteSelective && len(d.SubscriptionDataSet) > 0 {
 		topic := d.SubscriptionDataSet[0].Topic
 		attributes = map[string]string{protocol.AttrLiteTopic: topic}
 	}
@@ -196,7 +197,7 @@ func (svc *Service) consumerHeartbeat(ch ClientChannel, d *protocol.ConsumerData
 }
 
 // unregisterClient answers 35.
-func (svc *Service) unregisterClient(x *rpc.Exchange, h *protocol.UnregisterClientHeader) error {
+func (svc *Service) unregisterClient(x *rpc.Exchange, h *codec.UnregisterClientHeader) error {
 	if h.ProducerGroup != "" {
 		svc.leaves(x, membership{producer: true, group: h.ProducerGroup})
 		svc.Producers.Unregister(x.Conn, h.ProducerGroup)
@@ -209,18 +210,18 @@ func (svc *Service) unregisterClient(x *rpc.Exchange, h *protocol.UnregisterClie
 }
 
 // consumerList answers 38: the client ids of a group's members.
-func (svc *Service) consumerList(x *rpc.Exchange, h *protocol.ConsumerGroupHeader) error {
+func (svc *Service) consumerList(x *rpc.Exchange, h *codec.ConsumerGroupHeader) error {
 	ids := svc.Consumers.ClientIDs(h.ConsumerGroup)
 	if len(ids) == 0 {
 		return reject.Errorf(protocol.ResponseSystemError, "no consumer for this group, %s", h.ConsumerGroup)
 	}
-	return x.Body(protocol.GetConsumerListResponseBody{ConsumerIDList: ids})
+	return x.Body(codec.GetConsumerListResponseBody{ConsumerIDList: ids})
 }
 
 // lockBatch answers 41.
 func (svc *Service) lockBatch(x *rpc.Exchange, _ *rpc.NoHeader) error {
-	var b protocol.LockBatchBody
-	if err := protocol.DecodeBody(x.Req.Body, &b); err != nil {
+	var b codec.LockBatchBody
+	if err := codec.DecodeBody(x.Req.Body, &b); err != nil {
 		return fmt.Errorf("queues to lock: %w", err)
 	}
 
@@ -244,13 +245,13 @@ func (svc *Service) lockBatch(x *rpc.Exchange, _ *rpc.NoHeader) error {
 	defer svc.mux.StepAside(rpc.FamilyAdmin).Return()
 	saveErr := svc.Locks.save()
 	held = svc.Locks.confirm(b.ConsumerGroup, held, b.ClientID, saveErr)
-	return x.Body(protocol.LockBatchResponseBody{LockOKMQSet: held})
+	return x.Body(codec.LockBatchResponseBody{LockOKMQSet: held})
 }
 
 // unlockBatch answers 42.
 func (svc *Service) unlockBatch(x *rpc.Exchange, _ *rpc.NoHeader) error {
-	var b protocol.LockBatchBody
-	if err := protocol.DecodeBody(x.Req.Body, &b); err != nil {
+	var b codec.LockBatchBody
+	if err := codec.DecodeBody(x.Req.Body, &b); err != nil {
 		return fmt.Errorf("queues to unlock: %w", err)
 	}
 	for _, q := range b.MQSet {

@@ -14,6 +14,7 @@ import (
 	"rmq/internal/broker/core/tablelog"
 	"rmq/internal/broker/core/tables"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -98,16 +99,16 @@ func (svc *Service) queueEnd(topic string, queue int32) int64 {
 
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
-	m.Register(protocol.RequestHeartBeat, rpc.FamilyHeartbeat, acl.Heartbeat, rpc.Handle(svc.heartbeat))
+	m.Register(codec.RequestHeartBeat, rpc.FamilyHeartbeat, acl.Heartbeat, rpc.Handle(svc.heartbeat))
 	mayLeave := acl.GroupIfNamed("consumerGroup", acl.Sub)
-	m.Register(protocol.RequestUnregisterClient, rpc.FamilyClient, mayLeave, rpc.Handle(svc.unregisterClient))
+	m.Register(codec.RequestUnregisterClient, rpc.FamilyClient, mayLeave, rpc.Handle(svc.unregisterClient))
 	mayList := acl.Group("consumerGroup", acl.Sub|acl.Get)
-	m.Register(protocol.RequestGetConsumerListByGroup, rpc.FamilyConsumer, mayList, m.ByLeader(rpc.Handle(svc.consumerList)))
+	m.Register(codec.RequestGetConsumerListByGroup, rpc.FamilyConsumer, mayList, m.ByLeader(rpc.Handle(svc.consumerList)))
 
 	admin := m.Family(rpc.FamilyAdmin)
-	admin(protocol.RequestGetGroupAge, acl.Node, rpc.Handle(svc.groupAge))
-	admin(protocol.RequestLockBatchMQ, acl.LockQueues, rpc.Handle(svc.lockBatch))
-	admin(protocol.RequestUnlockBatchMQ, acl.LockQueues, rpc.Handle(svc.unlockBatch))
+	admin(codec.RequestGetGroupAge, acl.Node, rpc.Handle(svc.groupAge))
+	admin(codec.RequestLockBatchMQ, acl.LockQueues, rpc.Handle(svc.lockBatch))
+	admin(codec.RequestUnlockBatchMQ, acl.LockQueues, rpc.Handle(svc.unlockBatch))
 }
 
 // Load implements [feature.Feature].

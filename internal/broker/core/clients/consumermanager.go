@@ -15,6 +15,7 @@ import (
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/shardmap"
 	"rmq/internal/broker/core/tables"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -22,9 +23,9 @@ import (
 type clientConn interface {
 	RemoteAddr() netip.AddrPort
 	// Oneway sends a request that gets no answer. It does not block.
-	Oneway(req *protocol.Command) error
+	Oneway(req *codec.Command) error
 	// Call sends a request and waits for the answer.
-	Call(ctx context.Context, req *protocol.Command) (*protocol.Command, error)
+	Call(ctx context.Context, req *codec.Command) (*codec.Command, error)
 	Close() error
 	// Done is closed when the connection is.
 	Done() <-chan struct{}
@@ -37,7 +38,7 @@ type ClientChannel struct {
 	User     string // the user who signed its heartbeat; "" if no signature is required
 	Language protocol.Language
 	Version  int32
-	Protocol string    // "" for remoting, see [protocol.ExtProtocol]
+	Protocol string    // "" for remoting, see [codec.ExtProtocol]
 	Seen     time.Time // last heartbeat; guarded by the manager
 
 	admitted *admission // nil for a producer, and for a member from before a restart
@@ -69,7 +70,7 @@ func (g *ConsumerGroupInfo) Traits() ConsumerTraits {
 
 // Broadcast reports whether each member consumes everything.
 func (g *ConsumerGroupInfo) Broadcast() bool {
-	return g.traits.Load().MessageModel == protocol.Broadcasting
+	return g.traits.Load().MessageModel == codec.Broadcasting
 }
 
 // Subscription returns the group's subscription to a topic, nil if there is none. It never changes.
@@ -169,7 +170,7 @@ type ConsumerHeartbeat struct {
 // Register records a heartbeat of a member. If the member is new or the topics have changed, it notifies all members
 // and returns true.
 func (m *ConsumerManager) Register(ch ClientChannel, h *ConsumerHeartbeat) bool {
-	if h.Traits.ConsumeType == protocol.ConsumeActively && m.conf().RejectPullConsumers {
+	if h.Traits.ConsumeType == codec.ConsumeActively && m.conf().RejectPullConsumers {
 		return false
 	}
 
@@ -184,7 +185,7 @@ func (m *ConsumerManager) Register(ch ClientChannel, h *ConsumerHeartbeat) bool 
 		changed = true
 	}
 	var members []*ClientChannel
-	broadcast := h.Traits.MessageModel == protocol.Broadcasting
+	broadcast := h.Traits.MessageModel == codec.Broadcasting
 	if changed && h.notify && !broadcast {
 		members = m.toNotify(g)
 	}
@@ -352,7 +353,7 @@ func (m *ConsumerManager) flushNotices() {
 // notifyMembers sends NOTIFY_CONSUMER_IDS_CHANGED.
 func notifyMembers(group string, members []*ClientChannel) {
 	for _, ch := range members {
-		req := protocol.NewRequest(protocol.RequestNotifyConsumerIDsChanged)
+		req := codec.NewRequest(codec.RequestNotifyConsumerIDsChanged)
 		req.MarkOneway()
 		req.Add("consumerGroup", group)
 		_ = ch.Conn.Oneway(req) // an unreachable member leaves when its connection closes

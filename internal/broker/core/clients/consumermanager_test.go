@@ -9,6 +9,7 @@ import (
 
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/broker/brokertest"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -16,7 +17,7 @@ import (
 func heartbeatOf(group string, topics ...string) *ConsumerHeartbeat {
 	h := &ConsumerHeartbeat{
 		Group: group, notify: true, Subscriptions: []*protocol.SubscriptionData{},
-		Traits: ConsumerTraits{ConsumeType: protocol.ConsumePassively, MessageModel: protocol.Clustering, ConsumeFromWhere: protocol.ConsumeFromLastOffset},
+		Traits: ConsumerTraits{ConsumeType: codec.ConsumePassively, MessageModel: codec.Clustering, ConsumeFromWhere: codec.ConsumeFromLastOffset},
 	}
 	for _, topic := range topics {
 		s := &protocol.SubscriptionData{Topic: topic, SubString: "*", ExpressionType: protocol.ExpressionTag}
@@ -33,7 +34,7 @@ func notices(t *testing.T, c *brokertest.Conn) []string {
 	t.Helper()
 	out := []string{}
 	for _, req := range c.TakeSent() {
-		require.EqualValues(t, protocol.RequestNotifyConsumerIDsChanged, req.Code)
+		require.EqualValues(t, codec.RequestNotifyConsumerIDsChanged, req.Code)
 		require.True(t, req.IsOneway(), "clients must not answer")
 		out = append(out, req.GetString("consumerGroup"))
 	}
@@ -106,9 +107,9 @@ func TestNoNotices(t *testing.T) {
 		conf   string
 		change func(h *ConsumerHeartbeat)
 	}{
-		"broadcast":     {"", func(h *ConsumerHeartbeat) { h.Traits.MessageModel = protocol.Broadcasting }},
+		"broadcast":     {"", func(h *ConsumerHeartbeat) { h.Traits.MessageModel = codec.Broadcasting }},
 		"turned off":    {"", func(h *ConsumerHeartbeat) { h.notify = false }},
-		"pull rejected": {"rejectPullConsumerEnable=true\n", func(h *ConsumerHeartbeat) { h.Traits.ConsumeType = protocol.ConsumeActively }},
+		"pull rejected": {"rejectPullConsumerEnable=true\n", func(h *ConsumerHeartbeat) { h.Traits.ConsumeType = codec.ConsumeActively }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m, _ := testManagers(t, vfstest.NewHeap(), tc.conf)
@@ -238,7 +239,7 @@ func TestConsumersTogether(t *testing.T) {
 func TestAbsentMembers(t *testing.T) {
 	fs := vfstest.NewHeap()
 	m, _ := testManagers(t, fs, "")
-	old, prompt := ClientChannel{Conn: brokertest.NewConn(1), ClientID: "old", Version: 401}, ClientChannel{Conn: brokertest.NewConn(2), ClientID: "prompt", Version: protocol.Version}
+	old, prompt := ClientChannel{Conn: brokertest.NewConn(1), ClientID: "old", Version: 401}, ClientChannel{Conn: brokertest.NewConn(2), ClientID: "prompt", Version: codec.Version}
 	stays := ClientChannel{Conn: brokertest.NewConn(3), ClientID: "stays", Version: 401}
 	for _, ch := range []ClientChannel{old, prompt, stays} {
 		m.Consumers.Register(ch, heartbeatOf("G", "T"))

@@ -17,6 +17,7 @@ import (
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/shardmap"
 	"rmq/internal/broker/core/tables"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -116,7 +117,7 @@ type offsetsFile struct {
 func (m *ConsumerOffsetManager) load() error {
 	return m.Saver.Log.Load(OffsetsName, func(b []byte) error {
 		var f offsetsFile
-		if err := protocol.DecodeBody(b, &f); err != nil {
+		if err := codec.DecodeBody(b, &f); err != nil {
 			return err
 		}
 
@@ -684,7 +685,7 @@ func addOffsets(f *tables.TableFile, all []*GroupOffsets, of func(q *queueOffset
 // ClampOffsets lowers the offsets that are beyond the end of their queue. Their groups would skip new messages.
 func ClampOffsets(text []byte, end func(topic string, queue int32) int64) ([]byte, error) {
 	var f offsetsFile
-	if err := protocol.DecodeBody(text, &f); err != nil {
+	if err := codec.DecodeBody(text, &f); err != nil {
 		return nil, err
 	}
 	for _, table := range []map[string]map[int32]int64{f.OffsetTable, f.Resets, f.Starts} {
@@ -697,5 +698,5 @@ func ClampOffsets(text []byte, end func(topic string, queue int32) int64) ([]byt
 			}
 		}
 	}
-	return protocol.EncodeBody(f), nil
+	return codec.EncodeBody(f), nil
 }

@@ -7,6 +7,7 @@ import (
 	"rmq/internal/base/run"
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/tables"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -28,7 +29,7 @@ type MergeOffsetsBody struct {
 // adopt replaces the table with a document of the leader. It keeps larger offsets that were committed here meanwhile.
 func (m *ConsumerOffsetManager) adopt(doc []byte) error {
 	var f offsetsFile
-	if err := protocol.DecodeBody(doc, &f); err != nil {
+	if err := codec.DecodeBody(doc, &f); err != nil {
 		return err
 	}
 
@@ -92,7 +93,7 @@ func (m *ConsumerOffsetManager) adopt(doc []byte) error {
 // mergeChange takes over the offsets that the leader has committed since the last document.
 func (m *ConsumerOffsetManager) mergeChange(doc []byte) error {
 	var f offsetsFile
-	if err := protocol.DecodeBody(doc, &f); err != nil {
+	if err := codec.DecodeBody(doc, &f); err != nil {
 		return err
 	}
 	m.loadTable(f.OffsetTable, func(q *queueOffset, offset int64) {
@@ -291,8 +292,8 @@ func (svc *Service) giveOffsets(ctx context.Context, conn *remoting.Conn) error 
 		return nil
 	}
 
-	req := protocol.NewRequest(protocol.RequestMergeOffsets)
-	req.Body = protocol.EncodeBody(MergeOffsetsBody{locals})
+	req := codec.NewRequest(codec.RequestMergeOffsets)
+	req.Body = codec.EncodeBody(MergeOffsetsBody{locals})
 	resp, err := conn.Call(ctx, req)
 	if err == nil && resp.Code != int32(protocol.ResponseRequestCodeNotSupported) {
 		err = resp.Err()

@@ -9,6 +9,7 @@ import (
 
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -93,15 +94,15 @@ func (svc *Service) askOthers(group, topic string) (since int64, err error) {
 
 // askAge is askOthers for one broker.
 func (svc *Service) askAge(ctx context.Context, addr, group, topic string) (since int64, err error) {
-	req := protocol.NewRequest(protocol.RequestGetGroupAge)
-	protocol.EncodeExt(req, groupAgeHeader{group, topic})
+	req := codec.NewRequest(codec.RequestGetGroupAge)
+	codec.EncodeExt(req, groupAgeHeader{group, topic})
 	asked := svc.StoreClock.Now().UnixMilli() // a slow response then makes the group older, never younger
 	resp, err := svc.Peers.Call(ctx, addr, req)
 	if err != nil || resp.Code == int32(protocol.ResponseRequestCodeNotSupported) {
 		return 0, err
 	}
 	var r groupAgeResponse
-	if err := cmp.Or(resp.Err(), protocol.DecodeExt(resp, &r)); err != nil || r.AgeMillis < 0 {
+	if err := cmp.Or(resp.Err(), codec.DecodeExt(resp, &r)); err != nil || r.AgeMillis < 0 {
 		return 0, err
 	}
 	return max(asked-r.AgeMillis-1, 1), nil // both clocks round down

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Consumers send heartbeats only to the nodes in their routes, so a node that has just started lacks some for 30 s. If it
@@ -26,14 +26,14 @@ type handedOver struct {
 // HandOverMembers sends the members of the consumer groups that divide queues to the other nodes.
 func (svc *Service) HandOverMembers() {
 	groups := slices.DeleteFunc(svc.Consumers.online().Groups, func(g onlineGroup) bool {
-		return len(g.Members) == 0 || g.ConsumeType == protocol.ConsumePop
+		return len(g.Members) == 0 || g.ConsumeType == codec.ConsumePop
 	})
 	if len(groups) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), membersWait)
 	defer cancel()
-	doc := protocol.EncodeBody(handedOver{At: svc.Clock().UnixMilli(), Groups: groups})
+	doc := codec.EncodeBody(handedOver{At: svc.Clock().UnixMilli(), Groups: groups})
 	_ = svc.store.SaveMeta(ctx, membersName, doc) // it may still arrive; at worst messages come twice
 }
 
@@ -41,7 +41,7 @@ func (svc *Service) HandOverMembers() {
 func (svc *Service) inheritMembers() {
 	doc := svc.tables.Received(membersName)
 	var h handedOver
-	if doc == nil || protocol.DecodeBody(doc, &h) != nil || h.At == svc.membersAt {
+	if doc == nil || codec.DecodeBody(doc, &h) != nil || h.At == svc.membersAt {
 		return
 	}
 	svc.membersAt = h.At

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmq/internal/broker/core/names"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -49,9 +50,9 @@ type absent struct{ _ byte }
 
 func (*absent) RemoteAddr() netip.AddrPort { return netip.AddrPort{} }
 
-func (*absent) Oneway(*protocol.Command) error { return remoting.ErrClosed }
+func (*absent) Oneway(*codec.Command) error { return remoting.ErrClosed }
 
-func (*absent) Call(context.Context, *protocol.Command) (*protocol.Command, error) {
+func (*absent) Call(context.Context, *codec.Command) (*codec.Command, error) {
 	return nil, remoting.ErrClosed
 }
 
@@ -67,7 +68,7 @@ func (c *ClientChannel) absent() bool {
 
 // encode returns the document of the consumers that are online now.
 func (m *ConsumerManager) encode() []byte {
-	return protocol.EncodeBody(m.online())
+	return codec.EncodeBody(m.online())
 }
 
 func (m *ConsumerManager) online() onlineFile {
@@ -128,7 +129,7 @@ func (m *ConsumerManager) Keep() error {
 func (m *ConsumerManager) load() {
 	err := m.saver.Log.Load(names.OnlineName, func(b []byte) error {
 		var f onlineFile
-		if err := protocol.DecodeBody(b, &f); err != nil {
+		if err := codec.DecodeBody(b, &f); err != nil {
 			return err
 		}
 		if f.FormatVersion != onlineFormat {
@@ -198,7 +199,7 @@ func (m *ConsumerManager) ExpireAbsent() (gone []formerMember) {
 	m.table.Each(func(group string, g *ConsumerGroupInfo) bool {
 		for conn, ch := range g.channels {
 			patience := ReturnLate
-			if ch.Version >= protocol.VersionBeatsOnConnect && !m.followed.Load() {
+			if ch.Version >= codec.VersionBeatsOnConnect && !m.followed.Load() {
 				patience = returnPrompt
 			}
 			if ch.absent() && now.Sub(ch.Seen) >= patience {

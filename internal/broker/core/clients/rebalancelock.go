@@ -12,6 +12,7 @@ import (
 	"rmq/internal/broker/core/metadata"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/tables"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -87,7 +88,7 @@ func (m *RebalanceLockManager) encode() []byte {
 			f.Locks[group] = append(f.Locks[group], locked)
 		}
 	}
-	return protocol.EncodeBody(f)
+	return codec.EncodeBody(f)
 }
 
 // load reads the owners. Without the document, or with one that cannot be read, every queue is free.
@@ -110,7 +111,7 @@ func (m *RebalanceLockManager) adopt(doc []byte) error {
 // read replaces all locks with those in a document. They count as renewed now.
 func (m *RebalanceLockManager) read(doc []byte) error {
 	var f locksFile
-	if err := protocol.DecodeBody(doc, &f); err != nil {
+	if err := codec.DecodeBody(doc, &f); err != nil {
 		return err
 	}
 	if f.FormatVersion != locksFormat {

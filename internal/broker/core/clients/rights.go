@@ -6,13 +6,14 @@ import (
 
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 
 // admission is the heartbeat by which a consumer is a member. It is checked again when users or policies change.
 type admission struct {
-	heartbeat *protocol.Command
+	heartbeat *codec.Command
 	topics    []string   // of the member in this group
 	rules     *acl.Rules // of the last check; guarded by the manager
 }

@@ -8,8 +8,8 @@ import (
 	"rmq/engine"
 	"rmq/internal/base/run"
 	"rmq/internal/broker/core/names"
+	"rmq/internal/wire/codec"
 	"rmq/message"
-	"rmq/remoting/protocol"
 )
 
 // A consumer group *begins* in a topic with its first pull, pop, commit or reset. That fixes its *start* in every queue of the
@@ -37,9 +37,9 @@ func (svc *Service) choiceOf(group string) Choice {
 		return ByClient
 	}
 	switch t := members.Traits(); {
-	case t.ConsumeFromWhere == protocol.ConsumeFromFirstOffset:
+	case t.ConsumeFromWhere == codec.ConsumeFromFirstOffset:
 		return AtFirst
-	case t.ConsumeFromWhere == protocol.ConsumeFromTimestamp, t.ConsumeType == protocol.ConsumeActively:
+	case t.ConsumeFromWhere == codec.ConsumeFromTimestamp, t.ConsumeType == codec.ConsumeActively:
 		return ByClient
 	}
 	return AtEnd

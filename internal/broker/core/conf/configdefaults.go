@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"rmq/internal/server/daemon"
+	"rmq/internal/wire/codec"
 	"rmq/message"
-	"rmq/remoting/protocol"
 )
 
 // DefaultConfig returns the defaults, except for those that depend on the host. They are in the order of the fields.
@@ -40,7 +40,7 @@ func DefaultConfig() Config {
 		ClusterTopic:          true,
 		BrokerTopic:           true,
 		TraceTopicName:        "RMQ_SYS_TRACE_TOPIC",
-		RegionID:              protocol.DefaultRegion,
+		RegionID:              codec.DefaultRegion,
 		TraceOn:               true,
 
 		// The store.

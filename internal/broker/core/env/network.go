@@ -5,6 +5,7 @@ import (
 	"context"
 	"net"
 
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -39,8 +40,8 @@ func (d *dialer) DialContext(ctx context.Context, _, addr string) (net.Conn, err
 // AskRoute gets a route from the name servers. It is empty if they have none.
 func (e *Env) AskRoute(ctx context.Context, topic string) (route protocol.TopicRouteData, err error) {
 	yes := true
-	req := protocol.NewRequest(protocol.RequestGetRouteInfoByTopic)
-	protocol.EncodeExt(req, protocol.GetRouteInfoHeader{
+	req := codec.NewRequest(codec.RequestGetRouteInfoByTopic)
+	codec.EncodeExt(req, codec.GetRouteInfoHeader{
 		Topic:                  topic,
 		AcceptStandardJSONOnly: &yes,
 	})
@@ -55,7 +56,7 @@ func (e *Env) AskRoute(ctx context.Context, topic string) (route protocol.TopicR
 		case resp.Err() != nil:
 			return route, resp.Err()
 		}
-		err = protocol.DecodeBody(resp.Body, &route)
+		err = codec.DecodeBody(resp.Body, &route)
 		return route, err
 	}
 	return route, err

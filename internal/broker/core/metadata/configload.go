@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // LoadRows fills an empty table from a file that sortedRows.addTo has written, and returns the file without its rows. It
@@ -99,11 +99,11 @@ func (t *configTable[C]) parseRow(line []byte, alike map[string]*C) *configRow[C
 	c := alike[string(key)]
 	if c == nil {
 		c = new(C)
-		if protocol.DecodeBody(text, c) != nil || *t.nameOf(c) != name {
+		if codec.DecodeBody(text, c) != nil || *t.nameOf(c) != name {
 			return nil
 		}
 		// The row keeps text as its encoding, so text must be exactly what this release would write.
-		if string(protocol.EncodeBody(c)) != string(text) {
+		if string(codec.EncodeBody(c)) != string(text) {
 			return nil
 		}
 		alike[strings.Clone(string(key))] = c

@@ -12,6 +12,7 @@ import (
 	"rmq/internal/broker/core/shardmap"
 	"rmq/internal/broker/core/stats"
 	"rmq/internal/broker/core/tables"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -116,7 +117,7 @@ func (t *configTable[C]) DataVersion() protocol.DataVersion {
 
 // row returns a new row with a copy of c. It does not add the row to the table.
 func (t *configTable[C]) row(c *C) *configRow[C] {
-	return newRow(*t.nameOf(c), c, protocol.EncodeBody(c))
+	return newRow(*t.nameOf(c), c, codec.EncodeBody(c))
 }
 
 func newRow[C any](name string, c *C, text []byte) *configRow[C] {

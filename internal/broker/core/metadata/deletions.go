@@ -13,6 +13,7 @@ import (
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/tables"
 	"rmq/internal/disk/evidence"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -91,7 +92,7 @@ type DeletionsFile struct {
 // merge puts a text of the log into the table.
 func (d *deletions) merge(doc []byte, whole bool) error {
 	var f DeletionsFile
-	if err := protocol.DecodeBody(doc, &f); err != nil {
+	if err := codec.DecodeBody(doc, &f); err != nil {
 		return err
 	}
 	d.Saver.Adopt(&d.Mu, func() {

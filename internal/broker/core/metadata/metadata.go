@@ -21,6 +21,7 @@ import (
 	"rmq/internal/broker/core/tablelog"
 	"rmq/internal/broker/core/tables"
 	"rmq/internal/server/quota"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -274,7 +275,7 @@ func (svc *Service) UsersDigest(ctx context.Context) (string, error) {
 // NoMessageAt returns the response to a lookup that has failed with err, which may be nil.
 func NoMessageAt(pos int64, err error) error {
 	if errors.Is(err, engine.ErrRepairing) {
-		return reject.Errorf(protocol.ResponseSystemError, "%s%d: %v", protocol.RemarkNotReadable, pos, err)
+		return reject.Errorf(protocol.ResponseSystemError, "%s%d: %v", codec.RemarkNotReadable, pos, err)
 	}
 	return reject.Errorf(protocol.ResponseSystemError, "can not find message by the offset, %d", pos)
 }

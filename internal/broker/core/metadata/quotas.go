@@ -10,6 +10,7 @@ import (
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/server/quota"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -66,14 +67,14 @@ func (svc *Service) accountOfUser(kind quota.Kind, user string) quota.Account {
 
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
-	m.Register(protocol.RequestGetQuotaUsage, rpc.FamilyAdmin, acl.Cluster(acl.Get), rpc.Handle(svc.quotaUsage))
+	m.Register(codec.RequestGetQuotaUsage, rpc.FamilyAdmin, acl.Cluster(acl.Get), rpc.Handle(svc.quotaUsage))
 }
 
 // quotaUsage answers GET_QUOTA_USAGE.
 func (svc *Service) quotaUsage(x *rpc.Exchange, _ *struct{}) error {
-	all := []protocol.QuotaUsage{}
+	all := []codec.QuotaUsage{}
 	for _, u := range svc.Quotas.Usage(time.Now()) {
-		all = append(all, protocol.QuotaUsage{
+		all = append(all, codec.QuotaUsage{
 			Owner:         ownerLabel(u.Kind),
 			Name:          u.Name,
 			Action:        u.Kind.Action(),

@@ -9,13 +9,14 @@ import (
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
 
 // Caller returns the sender of a request. It may be called on any goroutine.
-func (svc *Service) Caller(c *remoting.Conn, req *protocol.Command) acl.Caller {
+func (svc *Service) Caller(c *remoting.Conn, req *codec.Command) acl.Caller {
 	cs := rpc.StateOf(c)
 	return svc.Users.Guard.Caller(req, cs.Source(svc.Conf()), cs.ClaimedAddr())
 }
@@ -52,7 +53,7 @@ const CopyWait = 500 * time.Millisecond
 
 // Allows returns nil if the sender of a request may do one of the actions with the topic of the message at pos in the
 // log. The topic in such a request proves nothing: it may be another one, or missing.
-func (svc *Service) Allows(c *remoting.Conn, req *protocol.Command, pos int64, oneOf acl.Actions) error {
+func (svc *Service) Allows(c *remoting.Conn, req *codec.Command, pos int64, oneOf acl.Actions) error {
 	return svc.CheckAt(svc.Caller(c, req), pos, oneOf)
 }
 

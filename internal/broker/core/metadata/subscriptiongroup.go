@@ -8,6 +8,7 @@ import (
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/tables"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -55,7 +56,7 @@ type groupsFile struct {
 func (m *SubscriptionGroupManager) load() error {
 	err := m.Saver.Log.Load(GroupsName, func(b []byte) error {
 		var f groupsFile
-		if err := protocol.DecodeBody(m.LoadRows(b), &f); err != nil {
+		if err := codec.DecodeBody(m.LoadRows(b), &f); err != nil {
 			return err
 		}
 		m.version = f.DataVersion
@@ -80,7 +81,7 @@ func (m *SubscriptionGroupManager) load() error {
 // Adopt replaces the table with a document of another node.
 func (m *SubscriptionGroupManager) Adopt(doc []byte) error {
 	var f groupsFile
-	if err := protocol.DecodeBody(doc, &f); err != nil {
+	if err := codec.DecodeBody(doc, &f); err != nil {
 		return err
 	}
 	m.Saver.Adopt(&m.Mu, func() {
@@ -93,7 +94,7 @@ func (m *SubscriptionGroupManager) Adopt(doc []byte) error {
 // mergeChange applies the groups that the leader has changed since the last document.
 func (m *SubscriptionGroupManager) mergeChange(doc []byte) error {
 	var f groupsFile
-	if err := protocol.DecodeBody(doc, &f); err != nil {
+	if err := codec.DecodeBody(doc, &f); err != nil {
 		return err
 	}
 	m.Saver.Adopt(&m.Mu, func() {
@@ -243,9 +244,9 @@ func (m *SubscriptionGroupManager) AppendTable(dst []byte, cut func(total int) (
 
 	from, to := cut(len(m.sorted))
 	dst = append(dst, `{"dataVersion":`...)
-	dst = protocol.AppendBody(dst, m.version)
+	dst = codec.AppendBody(dst, m.version)
 	dst = append(dst, `,"forbiddenTable":`...)
-	dst = protocol.AppendBody(dst, *m.forbidden.Load())
+	dst = codec.AppendBody(dst, *m.forbidden.Load())
 	dst = append(dst, `,"subscriptionGroupTable":{`...)
 	dst = m.sorted[from:to].appendJSON(dst)
 	return append(dst, "}}"...), len(m.sorted)
@@ -259,7 +260,7 @@ func (m *SubscriptionGroupManager) encode() []byte {
 	f := tables.NewTableFile(m.version, "forbiddenTable", 512*len(m.sorted))
 	forbidden := *m.forbidden.Load()
 	for _, group := range slices.Sorted(maps.Keys(forbidden)) {
-		f.Add(group, protocol.EncodeBody(forbidden[group]))
+		f.Add(group, codec.EncodeBody(forbidden[group]))
 	}
 	f.EndTable()
 

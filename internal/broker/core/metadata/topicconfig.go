@@ -13,6 +13,7 @@ import (
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/tables"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -61,7 +62,7 @@ type TopicsFile struct {
 func (m *TopicConfigManager) load() error {
 	err := m.Saver.Log.Load(TopicsName, func(b []byte) error {
 		var f TopicsFile
-		if err := protocol.DecodeBody(m.LoadRows(b), &f); err != nil {
+		if err := codec.DecodeBody(m.LoadRows(b), &f); err != nil {
 			return err
 		}
 		m.version = f.DataVersion
@@ -79,7 +80,7 @@ func (m *TopicConfigManager) load() error {
 // Topics that the document lacks are removed; their messages stay in the store.
 func (m *TopicConfigManager) Adopt(doc []byte) (changed bool, err error) {
 	var f TopicsFile
-	if err := protocol.DecodeBody(doc, &f); err != nil {
+	if err := codec.DecodeBody(doc, &f); err != nil {
 		return false, err
 	}
 	m.Saver.Adopt(&m.Mu, func() {
@@ -92,7 +93,7 @@ func (m *TopicConfigManager) Adopt(doc []byte) (changed bool, err error) {
 // from the one here.
 func (m *TopicConfigManager) mergeChange(doc []byte) (changed bool, err error) {
 	var f TopicsFile
-	if err := protocol.DecodeBody(doc, &f); err != nil {
+	if err := codec.DecodeBody(doc, &f); err != nil {
 		return false, err
 	}
 	m.Saver.Adopt(&m.Mu, func() {
@@ -498,7 +499,7 @@ func (m *TopicConfigManager) AppendTable(dst []byte, cut func(total int) (from, 
 	defer m.Mu.Unlock()
 
 	from, to := cut(len(m.sorted))
-	version := protocol.EncodeBody(m.version)
+	version := codec.EncodeBody(m.version)
 	dst = append(dst, `{"dataVersion":`...)
 	dst = append(dst, version...)
 	dst = append(dst, `,"mappingDataVersion":`...)

@@ -7,6 +7,7 @@ import (
 	"rmq/internal/base/run"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/resend"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -25,7 +26,7 @@ func (f *forwarder) watchFreezes(ctx context.Context) error {
 }
 
 // rejectAbandoned rejects a send whose client may have given up on it, and reports whether it did.
-func (f *forwarder) rejectAbandoned(cs *sendConn, req *protocol.Command) bool {
+func (f *forwarder) rejectAbandoned(cs *sendConn, req *codec.Command) bool {
 	now := clock()
 	var why string
 	switch {

@@ -5,6 +5,7 @@ import (
 	"rmq/internal/broker/core/msgstore"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -48,7 +49,7 @@ type Encoder func(dst []byte) ([]byte, error)
 
 // Gather adds an outcome to the sends that the reader of c has gathered, and must be called there. It reports whether the
 // append will respond to req.
-func (svc *Service) Gather(c *remoting.Conn, req *protocol.Command, o Outcome, encode Encoder) (responds bool, err error) {
+func (svc *Service) Gather(c *remoting.Conn, req *codec.Command, o Outcome, encode Encoder) (responds bool, err error) {
 	op, err := svc.Conns.Of(rpc.StateOf(c)).outcomeOp(req, o, encode)
 	if op != nil {
 		op.cs.gather(op)
@@ -57,7 +58,7 @@ func (svc *Service) Gather(c *remoting.Conn, req *protocol.Command, o Outcome, e
 }
 
 // Submit is Gather for a worker.
-func (svc *Service) Submit(c *remoting.Conn, req *protocol.Command, o Outcome, encode Encoder) (responds bool, err error) {
+func (svc *Service) Submit(c *remoting.Conn, req *codec.Command, o Outcome, encode Encoder) (responds bool, err error) {
 	op, err := svc.Conns.Of(rpc.StateOf(c)).outcomeOp(req, o, encode)
 	if op != nil {
 		op.cs.submitAlone(op)
@@ -66,7 +67,7 @@ func (svc *Service) Submit(c *remoting.Conn, req *protocol.Command, o Outcome, e
 }
 
 // outcomeOp returns the operation that stores an outcome, nil if there is nothing to store.
-func (cs *sendConn) outcomeOp(req *protocol.Command, o Outcome, encode Encoder) (*sendOp, error) {
+func (cs *sendConn) outcomeOp(req *codec.Command, o Outcome, encode Encoder) (*sendOp, error) {
 	op := cs.newOp(req)
 	op.end = o
 	var err error

@@ -15,6 +15,7 @@ import (
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/resend"
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -137,12 +138,12 @@ func (f *forwarder) Look(ctx context.Context) {
 }
 
 // hear handles the answer of a name server to a registration.
-func (f *forwarder) hear(resp *protocol.Command) {
+func (f *forwarder) hear(resp *codec.Command) {
 	f.svc.lead.InRoutes.Store(resp.GetString("writeForwarding") == "true")
 }
 
 // forwards reports whether a send that this node cannot store is to be forwarded or parked, rather than refused.
-func (svc *Service) forwards(h *protocol.SendHeader) bool {
+func (svc *Service) forwards(h *codec.SendHeader) bool {
 	switch {
 	case svc.lead.TakesSends():
 		return false
@@ -163,7 +164,7 @@ func (svc *Service) nextLeader() bool {
 
 // forward passes a send on, or parks it until there is a leader, and reports whether it did either. Called on the
 // reader of cs.
-func (svc *Service) forward(cs *sendConn, req *protocol.Command, h *protocol.SendHeader) bool {
+func (svc *Service) forward(cs *sendConn, req *codec.Command, h *codec.SendHeader) bool {
 	if !svc.forwards(h) {
 		return false
 	}
@@ -179,7 +180,7 @@ func (svc *Service) forward(cs *sendConn, req *protocol.Command, h *protocol.Sen
 }
 
 // forwardSlowly is like forward, but waits for a leader instead of parking the send.
-func (svc *Service) forwardSlowly(cs *sendConn, req *protocol.Command, h *protocol.SendHeader) bool {
+func (svc *Service) forwardSlowly(cs *sendConn, req *codec.Command, h *codec.SendHeader) bool {
 	if !svc.forwards(h) {
 		return false
 	}
@@ -378,8 +379,8 @@ type forwardedSend struct {
 	cs    *sendConn
 	bytes int64 // the size of the body, as counted in Broker.sendBytes
 
-	req    *protocol.Command // until it is sent
-	opaque int32             // as the client sent it
+	req    *codec.Command // until it is sent
+	opaque int32          // as the client sent it
 	ser    protocol.Serialize
 	from   []byte // a buffer for the client's address
 	user   []byte // and for its user
@@ -387,13 +388,13 @@ type forwardedSend struct {
 }
 
 var (
-	extForwardedFor  = []byte(protocol.ExtForwardedFor)
-	extForwardedUser = []byte(protocol.ExtForwardedUser)
+	extForwardedFor  = []byte(codec.ExtForwardedFor)
+	extForwardedUser = []byte(codec.ExtForwardedUser)
 )
 
 // start passes a send on without waiting. It returns false if the leader is gone, and true if the send was forwarded
 // or refused. The caller owns req again when it returns.
-func (f *forwarder) start(cs *sendConn, req *protocol.Command, l *leaderLink) bool {
+func (f *forwarder) start(cs *sendConn, req *codec.Command, l *leaderLink) bool {
 	svc := f.svc
 	if no := svc.tooMuchToStore(&cs.own, svc.SendBytes.Load()); no != nil {
 		svc.refuseSend(cs, req, no)
@@ -409,17 +410,17 @@ func (f *forwarder) start(cs *sendConn, req *protocol.Command, l *leaderLink) bo
 	s.ser = req.Serialize
 	s.from = cs.Peer.AppendTo(s.from[:0])
 
-	req.Remove(protocol.ExtForwardedUser) // the leader takes this node's word for it
+	req.Remove(codec.ExtForwardedUser) // the leader takes this node's word for it
 
 	s.keep(req)
 
 	// Sending changes the opaque and adds fields. Both are restored below, since the caller may use req again.
 	opaque := req.Opaque
 	fields := len(req.Ext)
-	req.Ext = append(req.Ext, protocol.Field{Key: extForwardedFor, Value: s.from})
+	req.Ext = append(req.Ext, codec.Field{Key: extForwardedFor, Value: s.from})
 	if user := cs.Sender().User; user != "" {
 		s.user = append(s.user[:0], user...)
-		req.Ext = append(req.Ext, protocol.Field{Key: extForwardedUser, Value: s.user})
+		req.Ext = append(req.Ext, codec.Field{Key: extForwardedUser, Value: s.user})
 	}
 	var err error
 	if req.IsOneway() {
@@ -441,7 +442,7 @@ func (f *forwarder) start(cs *sendConn, req *protocol.Command, l *leaderLink) bo
 		const busy = "[OVERLOAD]system busy, start flow control for a while: the leader cannot take more: "
 		no := reject.New(protocol.ResponseSystemBusy, busy+err.Error())
 		svc.refuseSend(cs, req, no)
-	case errors.Is(err, protocol.ErrTooLarge):
+	case errors.Is(err, codec.ErrTooLarge):
 		no := reject.New(protocol.ResponseMessageIllegal, "the message is illegal: "+err.Error())
 		svc.refuseSend(cs, req, no)
 	case err != nil:
@@ -456,7 +457,7 @@ func (f *forwarder) start(cs *sendConn, req *protocol.Command, l *leaderLink) bo
 // build encodes the client's request, to which start has added the client's address.
 func (s *forwardedSend) build(dst []byte, opaque int32) []byte {
 	s.req.Opaque = opaque
-	return protocol.AppendCommand(dst, s.req)
+	return codec.AppendCommand(dst, s.req)
 }
 
 // answered gives the client the answer of the leader.
@@ -474,7 +475,7 @@ func (s *forwardedSend) answered(call *remoting.Call) {
 		switch code := protocol.ResponseCode(resp.Code); {
 		case code.Stored():
 			s.f.rejections.End()
-			resp.Add(protocol.ExtLeaderAddr, link.addr) // clients may send there directly
+			resp.Add(codec.ExtLeaderAddr, link.addr) // clients may send there directly
 		case code == protocol.ResponseServiceNotAvailable && strings.HasPrefix(string(resp.Remark), reject.NotAvailable):
 			s.f.leave(link)
 			if s.resend() {
@@ -488,11 +489,11 @@ func (s *forwardedSend) answered(call *remoting.Call) {
 
 	dst := cs.Wire.Begin()
 	if resp != nil {
-		dst = protocol.AppendCommand(dst, resp)
+		dst = codec.AppendCommand(dst, resp)
 	} else {
 		remark := reject.UnknownOutcome + "the leader, " + link.addr + ", has not responded: " + err.Error()
-		header := &protocol.SendResponse{Region: svc.region, TraceOff: svc.traceOff}
-		dst = protocol.AppendSendResponse(dst, opaque, ser, protocol.ResponseServiceNotAvailable, remark, header)
+		header := &codec.SendResponse{Region: svc.region, TraceOff: svc.traceOff}
+		dst = codec.AppendSendResponse(dst, opaque, ser, protocol.ResponseServiceNotAvailable, remark, header)
 	}
 	if last {
 		cs.Wire.EndNow(dst)
@@ -517,7 +518,7 @@ func (s *forwardedSend) release() {
 }
 
 // sender returns the address of the client that sent a message, even if a follower passed it on.
-func (cs *sendConn) sender(h *protocol.SendHeader) netip.AddrPort {
+func (cs *sendConn) sender(h *codec.SendHeader) netip.AddrPort {
 	if len(h.ForwardedFor) > 0 {
 		if from, err := netip.ParseAddrPort(string(h.ForwardedFor)); err == nil {
 			return from

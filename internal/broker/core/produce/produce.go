@@ -22,8 +22,8 @@ import (
 	"rmq/internal/broker/core/register"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/message"
-	"rmq/remoting/protocol"
 )
 
 // Service takes messages from producers: sends, retries and replies.
@@ -62,7 +62,7 @@ type sendConn struct {
 	svc *Service
 
 	// Owned by the reader of the connection.
-	send protocol.SendHeader
+	send codec.SendHeader
 	ops  []*sendOp        // gathered, to be submitted when the input runs dry
 	vec  []*engine.Append // the appends of ops
 
@@ -75,7 +75,7 @@ type sendConn struct {
 
 	Mu       sync.Mutex
 	inflight sendList
-	Parked   []*protocol.Command
+	Parked   []*codec.Command
 }
 
 // New makes the feature.
@@ -105,20 +105,20 @@ func New(
 
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
-	send := func(c *rpc.Conn, req *protocol.Command) { svc.ServeSend(svc.Conns.Of(c), req) }
-	m.RegisterHot(protocol.RequestSendMessage, rpc.FamilySend, acl.Send, send)
-	m.RegisterHot(protocol.RequestSendMessageV2, rpc.FamilySend, acl.Send, send)
-	m.RegisterHot(protocol.RequestSendBatchMessage, rpc.FamilySend, acl.Send, send)
+	send := func(c *rpc.Conn, req *codec.Command) { svc.ServeSend(svc.Conns.Of(c), req) }
+	m.RegisterHot(codec.RequestSendMessage, rpc.FamilySend, acl.Send, send)
+	m.RegisterHot(codec.RequestSendMessageV2, rpc.FamilySend, acl.Send, send)
+	m.RegisterHot(codec.RequestSendBatchMessage, rpc.FamilySend, acl.Send, send)
 
-	m.RegisterHot(protocol.RequestTimeSends, rpc.FamilyAdmin, acl.Cluster(acl.Get), svc.timeSends)
-	m.Register(protocol.RequestGetSendEvents, rpc.FamilyAdmin, acl.Cluster(acl.Get), rpc.Handle(svc.sendEvents))
+	m.RegisterHot(codec.RequestTimeSends, rpc.FamilyAdmin, acl.Cluster(acl.Get), svc.timeSends)
+	m.Register(codec.RequestGetSendEvents, rpc.FamilyAdmin, acl.Cluster(acl.Get), rpc.Handle(svc.sendEvents))
 
-	reply := func(c *rpc.Conn, req *protocol.Command) { svc.replies.serve(svc.Conns.Of(c), req) }
-	m.RegisterHot(protocol.RequestSendReplyMessage, rpc.FamilySend, acl.Send, reply)
-	m.RegisterHot(protocol.RequestSendReplyMessageV2, rpc.FamilySend, acl.Send, reply)
+	reply := func(c *rpc.Conn, req *codec.Command) { svc.replies.serve(svc.Conns.Of(c), req) }
+	m.RegisterHot(codec.RequestSendReplyMessage, rpc.FamilySend, acl.Send, reply)
+	m.RegisterHot(codec.RequestSendReplyMessageV2, rpc.FamilySend, acl.Send, reply)
 
-	m.Register(protocol.RequestConsumerSendMsgBack, rpc.FamilySend, acl.Group("group", acl.Sub), svc.sendBack)
-	m.ReadsAtOffset(protocol.RequestConsumerSendMsgBack)
+	m.Register(codec.RequestConsumerSendMsgBack, rpc.FamilySend, acl.Group("group", acl.Sub), svc.sendBack)
+	m.ReadsAtOffset(codec.RequestConsumerSendMsgBack)
 }
 
 // Load implements [feature.Feature].
@@ -136,7 +136,7 @@ func (svc *Service) Load() error {
 	r := svc.register.Registrar
 	r.Way = svc.Forwarder.Way
 	others := r.Answered
-	r.Answered = func(resp *protocol.Command) {
+	r.Answered = func(resp *codec.Command) {
 		svc.Forwarder.hear(resp)
 		if others != nil {
 			others(resp)
@@ -157,7 +157,7 @@ func (svc *Service) RoleChanged(st lead.Role) { svc.Forwarder.follow(st) }
 // Drained submits the sends that a connection has gathered. Called on its reader.
 func (svc *Service) Drained(c *rpc.Conn) {
 	cs := svc.Conns.Of(c)
-	cs.send = protocol.SendHeader{} // it would keep the buffer of the request alive
+	cs.send = codec.SendHeader{} // it would keep the buffer of the request alive
 	cs.SubmitGathered()
 }
 

@@ -12,6 +12,7 @@ import (
 	"rmq/internal/broker/core/conf"
 	"rmq/internal/broker/core/env"
 	"rmq/internal/broker/core/reject"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -55,9 +56,9 @@ func newReplies(svc *Service) *replies {
 }
 
 // serve takes a reply (324, 325). It runs on the reader of the connection, so it leaves the work to a goroutine.
-func (r *replies) serve(cs *sendConn, req *protocol.Command) {
-	var h protocol.SendHeader
-	if err := protocol.ParseSendHeader(req, &h); err != nil {
+func (r *replies) serve(cs *sendConn, req *codec.Command) {
+	var h codec.SendHeader
+	if err := codec.ParseSendHeader(req, &h); err != nil {
 		no := reject.New(protocol.ResponseSystemError, err.Error())
 		r.svc.refuseSend(cs, req, no)
 		return
@@ -87,13 +88,13 @@ func (r *replies) serve(cs *sendConn, req *protocol.Command) {
 }
 
 // deliver pushes a reply to its requester and answers the sender.
-func (r *replies) deliver(ctx context.Context, cs *sendConn, req *protocol.Command) {
+func (r *replies) deliver(ctx context.Context, cs *sendConn, req *codec.Command) {
 	ctx, cancel := context.WithTimeout(ctx, replyWait)
 	defer cancel()
 
 	// Parse again, because the fields of a header point into its request.
-	var h protocol.SendHeader
-	err := protocol.ParseSendHeader(req, &h)
+	var h codec.SendHeader
+	err := codec.ParseSendHeader(req, &h)
 	if err == nil {
 		err = r.push(ctx, cs, req, &h)
 	}
@@ -103,13 +104,13 @@ func (r *replies) deliver(ctx context.Context, cs *sendConn, req *protocol.Comma
 		return
 	}
 	if !req.IsOneway() {
-		resp := protocol.SendResponse{
+		resp := codec.SendResponse{
 			MsgID:    []byte("0"),
 			Region:   r.svc.region,
 			TraceOff: r.svc.traceOff,
 		}
 		c := cs.Wire
-		answer := protocol.AppendSendResponse(c.Begin(), req.Opaque, req.Serialize, protocol.ResponseSuccess, "", &resp)
+		answer := codec.AppendSendResponse(c.Begin(), req.Opaque, req.Serialize, protocol.ResponseSuccess, "", &resp)
 		c.End(answer)
 	}
 }
@@ -118,8 +119,8 @@ func (r *replies) deliver(ctx context.Context, cs *sendConn, req *protocol.Comma
 func (r *replies) push(
 	ctx context.Context,
 	cs *sendConn,
-	req *protocol.Command,
-	h *protocol.SendHeader,
+	req *codec.Command,
+	h *codec.SendHeader,
 ) error {
 	to := string(message.Properties(h.Properties).Get(propReplyTo))
 	if to == "" {
@@ -139,8 +140,8 @@ func (r *replies) push(
 	now := r.svc.Clock().UnixMilli()
 	props := message.AppendPropertiesWithout[[]byte](nil, h.Properties, propReplyTime)
 	props = message.AppendProperty(props, propReplyTime, strconv.FormatInt(now, 10))
-	push := protocol.NewRequest(protocol.RequestPushReplyMessageToClient)
-	protocol.EncodeExt(push, protocol.PushReplyHeader{
+	push := codec.NewRequest(codec.RequestPushReplyMessageToClient)
+	codec.EncodeExt(push, codec.PushReplyHeader{
 		ProducerGroup:         string(h.ProducerGroup),
 		Topic:                 string(h.Topic),
 		DefaultTopic:          string(h.DefaultTopic),
@@ -169,16 +170,16 @@ func (r *replies) push(
 }
 
 // elsewhere has another broker of the cluster push the reply, and reports whether one did.
-func (r *replies) elsewhere(ctx context.Context, cs *sendConn, req *protocol.Command, to string) bool {
+func (r *replies) elsewhere(ctx context.Context, cs *sendConn, req *codec.Command, to string) bool {
 	client, addrs := r.neighbors(ctx, to)
 	if client == nil {
 		return false
 	}
-	next := protocol.NewRequest(protocol.RequestCode(req.Code))
+	next := codec.NewRequest(codec.RequestCode(req.Code))
 	for _, f := range req.Ext {
 		next.AddBytes(string(f.Key), f.Value)
 	}
-	next.Add(protocol.ExtForwardedFor, cs.Peer.String())
+	next.Add(codec.ExtForwardedFor, cs.Peer.String())
 	next.Body = req.Body
 
 	// Try one broker after the other: a client that is connected to several must not get the reply from each.
@@ -249,14 +250,14 @@ func (r *replies) askNeighbors(ctx context.Context, c *conf.Config) (others []st
 	ctx, cancel := context.WithTimeout(ctx, replyWait/4)
 	defer cancel()
 	for _, ns := range c.NamesrvAddr {
-		req := protocol.NewRequest(protocol.RequestGetBrokerClusterInfo)
-		var resp *protocol.Command
+		req := codec.NewRequest(codec.RequestGetBrokerClusterInfo)
+		var resp *codec.Command
 		resp, err = r.client.Call(ctx, ns, req)
 		if err != nil {
 			continue
 		}
 		var info protocol.ClusterInfo
-		if err = protocol.DecodeBody(resp.Body, &info); err != nil {
+		if err = codec.DecodeBody(resp.Body, &info); err != nil {
 			continue
 		}
 

@@ -2,6 +2,7 @@ package produce
 
 import (
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -13,10 +14,10 @@ import (
 const maxResendBytes = 64 << 10
 
 // keep copies a request that may be sent again.
-func (s *forwardedSend) keep(req *protocol.Command) {
+func (s *forwardedSend) keep(req *codec.Command) {
 	s.frame = s.frame[:0]
 	if req.Language == protocol.Java && !req.IsOneway() && len(req.Body) <= maxResendBytes {
-		s.frame = protocol.AppendCommand(s.frame, req)
+		s.frame = codec.AppendCommand(s.frame, req)
 	}
 }
 
@@ -26,8 +27,8 @@ func (s *forwardedSend) resend() bool {
 	if len(s.frame) == 0 || !s.f.rejections.MayRetry(clock(), rpc.LeaderWait) {
 		return false
 	}
-	var req protocol.Command
-	if protocol.ParseCommand(s.frame[lengthBytes:], &req) != nil {
+	var req codec.Command
+	if codec.ParseCommand(s.frame[lengthBytes:], &req) != nil {
 		return false
 	}
 	s.cs.Mu.Lock()

@@ -10,22 +10,23 @@ import (
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
 
 // dropClaimedHost removes the address that a user gives as the sender's. Only nodes pass on the sends of others. Called on
 // the reader.
-func (cs *sendConn) dropClaimedHost(req *protocol.Command, h *protocol.SendHeader) {
+func (cs *sendConn) dropClaimedHost(req *codec.Command, h *codec.SendHeader) {
 	if len(h.ForwardedFor) > 0 && cs.User.User() != "" && !cs.User.Node() {
 		h.ForwardedFor = nil
-		req.Remove(protocol.ExtForwardedFor)
+		req.Remove(codec.ExtForwardedFor)
 	}
 }
 
 // checkRights checks the rights that a send needs beyond that to its topic. It runs on the node that the user has reached,
 // because the leader takes a forwarded send as a node's. It may block for a retry or dead-letter topic.
-func (svc *Service) checkRights(who acl.Caller, req *protocol.Command, h *protocol.SendHeader) *reject.Error {
+func (svc *Service) checkRights(who acl.Caller, req *codec.Command, h *codec.SendHeader) *reject.Error {
 	switch {
 	case !who.Limited():
 		return nil
@@ -46,7 +47,7 @@ func (svc *Service) checkRights(who acl.Caller, req *protocol.Command, h *protoc
 }
 
 // needsMoreRights reports whether checkRights has anything to check. topic is nil if the caller has not found it.
-func (cs *sendConn) needsMoreRights(h *protocol.SendHeader, topic *metadata.TopicRow) bool {
+func (cs *sendConn) needsMoreRights(h *codec.SendHeader, topic *metadata.TopicRow) bool {
 	if !cs.User.Caller().Limited() {
 		return false
 	}

@@ -22,6 +22,7 @@ import (
 	"rmq/internal/broker/core/stats"
 	"rmq/internal/disk/sendtime"
 	"rmq/internal/server/quota"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -59,7 +60,7 @@ type sendOp struct {
 
 	code   protocol.ResponseCode
 	remark string
-	resp   protocol.SendResponse
+	resp   codec.SendResponse
 	ids    []byte // scratch
 
 	state atomic.Uint32 // opPlaced, opDone
@@ -93,7 +94,7 @@ func (svc *Service) newSendPool() sync.Pool {
 }
 
 // newOp takes an operation for a request from the pool.
-func (cs *sendConn) newOp(req *protocol.Command) *sendOp {
+func (cs *sendConn) newOp(req *codec.Command) *sendOp {
 	op := cs.svc.sendPool.Get().(*sendOp)
 	op.cs = cs
 	op.from = &cs.own
@@ -115,7 +116,7 @@ func (op *sendOp) release() {
 	op.end = nil
 	op.remark = ""
 	op.draft = msgstore.Draft{}
-	op.resp = protocol.SendResponse{}
+	op.resp = codec.SendResponse{}
 	op.Record = nil
 	op.dropBatch()
 	op.NoWait = true
@@ -183,9 +184,9 @@ func (l *sendList) remove(op *sendOp) {
 // ServeSend takes one message (10, 310) or batch (320) on the reader of its connection. Retries, and sends whose topic
 // must be created first, go to the send executor. Until they are done, later sends of the connection follow them there,
 // so that order is kept.
-func (svc *Service) ServeSend(cs *sendConn, req *protocol.Command) {
+func (svc *Service) ServeSend(cs *sendConn, req *codec.Command) {
 	h := &cs.send
-	if err := protocol.ParseSendHeader(req, h); err != nil {
+	if err := codec.ParseSendHeader(req, h); err != nil {
 		svc.refuseSend(cs, req, reject.New(protocol.ResponseSystemError, err.Error()))
 		return
 	}
@@ -234,7 +235,7 @@ func (svc *Service) ServeSend(cs *sendConn, req *protocol.Command) {
 
 // checkSend validates a send, in the same order as Apache, up to the lookup of the topic. It returns a nil topic if
 // that does not exist yet.
-func (svc *Service) checkSend(cs *sendConn, h *protocol.SendHeader) (*metadata.TopicRow, *reject.Error) {
+func (svc *Service) checkSend(cs *sendConn, h *codec.SendHeader) (*metadata.TopicRow, *reject.Error) {
 	c := svc.Conf()
 	if !svc.lead.TakesSends() {
 		return nil, svc.lead.NotLeading()
@@ -293,8 +294,8 @@ func noTopic(name []byte) *reject.Error {
 // prepareSend encodes the record of a message for topic. stats belong to the topic in the client's request.
 func (svc *Service) prepareSend(
 	cs *sendConn,
-	req *protocol.Command,
-	h *protocol.SendHeader,
+	req *codec.Command,
+	h *codec.SendHeader,
 	topic *protocol.TopicConfig,
 	stats *stats.TopicStats,
 	mode draftMode,
@@ -678,10 +679,10 @@ func (cs *sendConn) expire(now time.Time, limit env.SendLimits) {
 // answer encodes the response.
 func (op *sendOp) answer(dst []byte) []byte {
 	if op.end != nil {
-		req := protocol.Command{Opaque: op.opaque, Serialize: op.ser}
-		var resp protocol.Command
+		req := codec.Command{Opaque: op.opaque, Serialize: op.ser}
+		var resp codec.Command
 		resp.Respond(&req, op.code, op.remark)
-		return protocol.AppendCommand(dst, &resp)
+		return codec.AppendCommand(dst, &resp)
 	}
 	r := &op.resp
 
@@ -697,7 +698,7 @@ func (op *sendOp) answer(dst []byte) []byte {
 		r.MsgID = op.ids
 		r.QueueOffset = op.Result.QueueOffset
 	}
-	return protocol.AppendSendResponse(dst, op.opaque, op.ser, op.code, op.remark, r)
+	return codec.AppendSendResponse(dst, op.opaque, op.ser, op.code, op.remark, r)
 }
 
 // appendIDs appends the offset message ids of the stored records, joined by commas.
@@ -718,19 +719,19 @@ func (op *sendOp) appendIDs(dst []byte) []byte {
 }
 
 // refuseSend answers a send that does not reach the store.
-func (svc *Service) refuseSend(cs *sendConn, req *protocol.Command, no *reject.Error) {
+func (svc *Service) refuseSend(cs *sendConn, req *codec.Command, no *reject.Error) {
 	svc.Stats.SendFailed()
 	if req.IsOneway() {
 		return
 	}
-	r := protocol.SendResponse{
+	r := codec.SendResponse{
 		Region:     svc.region,
 		TraceOff:   svc.traceOff,
 		Leader:     []byte(no.Leader),
 		LeaderTerm: no.Term,
 	}
 	dst := cs.Wire.Begin()
-	dst = protocol.AppendSendResponse(dst, req.Opaque, req.Serialize, no.Code, no.Remark, &r)
+	dst = codec.AppendSendResponse(dst, req.Opaque, req.Serialize, no.Code, no.Remark, &r)
 	cs.Wire.End(dst)
 }
 

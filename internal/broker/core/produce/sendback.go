@@ -12,6 +12,7 @@ import (
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -34,9 +35,9 @@ const FirstRetryLevel = 3
 
 // sendBack takes back a message that a consumer could not process (36). The message is redelivered through the retry
 // topic of the group, later each time, and ends among its dead letters.
-func (svc *Service) sendBack(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+func (svc *Service) sendBack(c *remoting.Conn, req *codec.Command) *codec.Command {
 	var h SendBackHeader
-	if err := protocol.DecodeExt(req, &h); err != nil {
+	if err := codec.DecodeExt(req, &h); err != nil {
 		return reject.New(protocol.ResponseSystemError, err.Error()).Answer(req)
 	}
 	if no := svc.checkSendBack(svc.meta.Caller(c, req), h.Group, h.Offset); no != nil {
@@ -47,13 +48,13 @@ func (svc *Service) sendBack(c *remoting.Conn, req *protocol.Command) *protocol.
 	}
 	no := svc.takeBack(req, &h)
 	if no == nil {
-		return protocol.NewResponse(req, protocol.ResponseSuccess, "")
+		return codec.NewResponse(req, protocol.ResponseSuccess, "")
 	}
 	return no.Answer(req)
 }
 
 // takeBack stores the retry or the dead letter for a request of sendBack.
-func (svc *Service) takeBack(req *protocol.Command, h *SendBackHeader) *reject.Error {
+func (svc *Service) takeBack(req *codec.Command, h *SendBackHeader) *reject.Error {
 	if !svc.lead.Leads() {
 		return svc.lead.NotLeading()
 	}

@@ -7,13 +7,14 @@ import (
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/server/quota"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
 
 // charge counts an encoded send towards the quotas of its topic and its user. A timed or half message counts for the topic
 // that its producer has named. So does a send to a retry or dead-letter topic, since nothing proves that it is not new.
-func (svc *Service) charge(op *sendOp, req *protocol.Command, h *protocol.SendHeader, topic *protocol.TopicConfig) *reject.Error {
+func (svc *Service) charge(op *sendOp, req *codec.Command, h *codec.SendHeader, topic *protocol.TopicConfig) *reject.Error {
 	if names.IsOfGroup(h.Topic) {
 		own := svc.meta.Topics.GetBytes(svc.meta.OwnTopic(h.Topic, h.Properties))
 		if own != nil && quota.TopicSend.Rates(own.Attributes) != (quota.Amount{}) {

@@ -12,6 +12,7 @@ import (
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -22,7 +23,7 @@ type parkedSends struct{ cs *sendConn }
 
 // park queues a copy of a send after those that wait. It is called on the reader, and first submits the sends that the
 // reader has gathered.
-func (cs *sendConn) park(req *protocol.Command) {
+func (cs *sendConn) park(req *codec.Command) {
 	cs.SubmitGathered()
 	if no := cs.svc.tooMuchToStore(&cs.own, cs.svc.SendBytes.Load()); no != nil {
 		cs.svc.refuseSend(cs, req, no)
@@ -47,7 +48,7 @@ func (cs *sendConn) park(req *protocol.Command) {
 }
 
 // parkAndUnlock is the part of park that any goroutine may call, with Mu held.
-func (cs *sendConn) parkAndUnlock(req *protocol.Command) {
+func (cs *sendConn) parkAndUnlock(req *codec.Command) {
 	cs.countParked(1, req)
 	cs.Parked = append(cs.Parked, req.Clone())
 	first := !cs.parking.Load()
@@ -61,12 +62,12 @@ func (cs *sendConn) parkAndUnlock(req *protocol.Command) {
 }
 
 // unpark is called when a send stops waiting. From here on the store counts its bytes, or it was dropped.
-func (p parkedSends) unpark(req *protocol.Command) {
+func (p parkedSends) unpark(req *codec.Command) {
 	p.cs.countParked(-1, req)
 }
 
 // countParked adds a send to those of the connection, or with -1 removes it.
-func (cs *sendConn) countParked(sign int64, req *protocol.Command) {
+func (cs *sendConn) countParked(sign int64, req *codec.Command) {
 	bytes := sign * int64(len(req.Body))
 	cs.svc.gate.Count(&cs.own.Sender, sign, bytes)
 	cs.svc.SendBytes.Add(bytes)
@@ -80,7 +81,7 @@ const (
 )
 
 // take removes and returns all parked sends. If there are none, the reader serves sends itself again.
-func (p parkedSends) take() []*protocol.Command {
+func (p parkedSends) take() []*codec.Command {
 	cs := p.cs
 	cs.Mu.Lock()
 	defer cs.Mu.Unlock()
@@ -115,14 +116,14 @@ func (p parkedSends) Refuse(cause string) {
 }
 
 // createTopics creates the topics that several sends wait for, so that they wait for the disk once.
-func (svc *Service) createTopics(cs *sendConn, reqs []*protocol.Command) {
+func (svc *Service) createTopics(cs *sendConn, reqs []*codec.Command) {
 	if len(reqs) == 1 {
 		return
 	}
 	var wishes []metadata.TopicWish
 	for _, req := range reqs {
-		var h protocol.SendHeader
-		if protocol.ParseSendHeader(req, &h) != nil {
+		var h codec.SendHeader
+		if codec.ParseSendHeader(req, &h) != nil {
 			continue
 		}
 		topic, no := svc.checkSend(cs, &h)
@@ -140,7 +141,7 @@ func (svc *Service) createTopics(cs *sendConn, reqs []*protocol.Command) {
 }
 
 // sendSlowly is ServeSend where blocking is allowed.
-func (svc *Service) sendSlowly(cs *sendConn, req *protocol.Command) {
+func (svc *Service) sendSlowly(cs *sendConn, req *codec.Command) {
 	// A panic costs this request only: the caller has more sends of the connection to serve.
 	defer func() {
 		if p := recover(); p != nil {
@@ -148,8 +149,8 @@ func (svc *Service) sendSlowly(cs *sendConn, req *protocol.Command) {
 		}
 	}()
 
-	var h protocol.SendHeader
-	if err := protocol.ParseSendHeader(req, &h); err != nil {
+	var h codec.SendHeader
+	if err := codec.ParseSendHeader(req, &h); err != nil {
 		svc.refuseSend(cs, req, reject.New(protocol.ResponseSystemError, err.Error()))
 		return
 	}
@@ -194,7 +195,7 @@ func (svc *Service) sendSlowly(cs *sendConn, req *protocol.Command) {
 
 // createTopic creates the topic of a message from the template in the request. A retry topic is created even where
 // automatic creation is off.
-func (svc *Service) createTopic(h *protocol.SendHeader) (*protocol.TopicConfig, *reject.Error) {
+func (svc *Service) createTopic(h *codec.SendHeader) (*protocol.TopicConfig, *reject.Error) {
 	ctx := svc.Tasks.Context()
 	topic, err := svc.meta.Topics.CreateOnSend(ctx,
 		string(h.Topic), string(h.DefaultTopic), h.DefaultTopicQueueNums, h.UnitMode)
@@ -225,8 +226,8 @@ const versionMaxReconsume = 121
 // letters.
 func (svc *Service) prepareRetry(
 	cs *sendConn,
-	req *protocol.Command,
-	h *protocol.SendHeader,
+	req *codec.Command,
+	h *codec.SendHeader,
 	group string,
 	topic *protocol.TopicConfig,
 ) (*sendOp, *reject.Error) {

@@ -9,6 +9,7 @@ import (
 	"rmq/internal/broker/core/metrics"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/disk/sendtime"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -49,9 +50,9 @@ func (op *sendOp) timedAnswer(dst []byte) []byte {
 
 // timeSends answers TIME_SENDS: from now on, the response to each stored send of this connection has its timing. This
 // response has a timing without parts, from which the client learns the broker's clock.
-func (svc *Service) timeSends(c *rpc.Conn, req *protocol.Command) {
+func (svc *Service) timeSends(c *rpc.Conn, req *codec.Command) {
 	svc.Conns.Of(c).timed.Store(true)
-	resp := protocol.NewResponse(req, protocol.ResponseSuccess, "")
+	resp := codec.NewResponse(req, protocol.ResponseSuccess, "")
 	resp.Body = (&sendtime.Timing{Began: sendtime.Now()}).Append(nil)
 	c.Wire.Reply(req, resp)
 }

@@ -12,6 +12,7 @@ import (
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/disk/sendtime"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -35,7 +36,7 @@ type forwardedOrigins [1021]origin
 const turnBytes = 64 << 10
 
 // originOf returns the client that has sent a message.
-func (cs *sendConn) originOf(h *protocol.SendHeader) *origin {
+func (cs *sendConn) originOf(h *codec.SendHeader) *origin {
 	if len(h.ForwardedFor) == 0 {
 		return &cs.own
 	}

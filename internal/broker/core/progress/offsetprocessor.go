@@ -11,15 +11,16 @@ import (
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
 // queryOffset answers 14. For a group without a committed offset the answer decides where the group begins, see
 // [clients.Service.StartFor]. After QUERY_NOT_FOUND the client begins according to its ConsumeFromWhere.
-func (svc *Service) queryOffset(x *rpc.Exchange, h *protocol.QueryOffsetHeader) error {
+func (svc *Service) queryOffset(x *rpc.Exchange, h *codec.QueryOffsetHeader) error {
 	offset, ok := svc.clients.Offsets.Query([]byte(h.ConsumerGroup), []byte(h.Topic), h.QueueID)
 	if ok {
-		return x.Ext(protocol.OffsetResponse{Offset: offset})
+		return x.Ext(codec.OffsetResponse{Offset: offset})
 	}
 	if !svc.lead.Leads() && svc.clients.Offsets.Table.Len() == 0 {
 		// This slave has not received the table yet. The group may have offsets, and would skip or repeat messages.
@@ -30,12 +31,12 @@ func (svc *Service) queryOffset(x *rpc.Exchange, h *protocol.QueryOffsetHeader) 
 		return reject.Errorf(protocol.ResponseQueryNotFound, "Not found, do not set to zero, maybe this group boot first")
 	}
 	if offset, ok := svc.clients.StartFor(h.ConsumerGroup, h.Topic, h.QueueID); ok {
-		return x.Ext(protocol.OffsetResponse{Offset: offset})
+		return x.Ext(codec.OffsetResponse{Offset: offset})
 	}
 	return reject.Errorf(protocol.ResponseQueryNotFound, "Not found, maybe this group consumer boot first")
 }
 
-// updateOffsetHeader is protocol.UpdateOffsetHeader with pointers for the fields that may be missing.
+// updateOffsetHeader is codec.UpdateOffsetHeader with pointers for the fields that may be missing.
 type updateOffsetHeader struct {
 	ConsumerGroup string `ext:"consumerGroup,required"`
 	Topic         string `ext:"topic,required"`
@@ -118,40 +119,40 @@ func (svc *Service) setOffset(h *updateOffsetHeader) error {
 }
 
 // maxOffset answers 30: the offset of the next message, or 0 for a queue that does not exist.
-func (svc *Service) maxOffset(x *rpc.Exchange, h *protocol.QueueHeader) error {
+func (svc *Service) maxOffset(x *rpc.Exchange, h *codec.QueueHeader) error {
 	_, high, _ := svc.store.QueueRange(h.Topic, h.QueueID)
-	return x.Ext(protocol.OffsetResponse{Offset: high})
+	return x.Ext(codec.OffsetResponse{Offset: high})
 }
 
 // minOffset answers 31.
-func (svc *Service) minOffset(x *rpc.Exchange, h *protocol.QueueHeader) error {
+func (svc *Service) minOffset(x *rpc.Exchange, h *codec.QueueHeader) error {
 	low, _, _ := svc.store.QueueRange(h.Topic, h.QueueID)
-	return x.Ext(protocol.OffsetResponse{Offset: low})
+	return x.Ext(codec.OffsetResponse{Offset: low})
 }
 
 // searchOffset answers 29.
-func (svc *Service) searchOffset(x *rpc.Exchange, h *protocol.SearchOffsetHeader) error {
+func (svc *Service) searchOffset(x *rpc.Exchange, h *codec.SearchOffsetHeader) error {
 	bound := engine.LowerBound
-	if strings.EqualFold(h.BoundaryType, protocol.BoundaryUpper) {
+	if strings.EqualFold(h.BoundaryType, codec.BoundaryUpper) {
 		bound = engine.UpperBound
 	}
 	offset, err := svc.store.OffsetByTime(h.Topic, h.QueueID, h.Timestamp, bound)
 	if err != nil {
 		return err
 	}
-	return x.Ext(protocol.OffsetResponse{Offset: offset})
+	return x.Ext(codec.OffsetResponse{Offset: offset})
 }
 
 // earliestStoreTime answers 32.
-func (svc *Service) earliestStoreTime(x *rpc.Exchange, h *protocol.QueueHeader) error {
+func (svc *Service) earliestStoreTime(x *rpc.Exchange, h *codec.QueueHeader) error {
 	low, _, _ := svc.store.Backend.QueueRange(h.Topic, h.QueueID)
 	stored := svc.store.StoreTimeOr(h.Topic, h.QueueID, low, -1)
-	return x.Ext(protocol.EarliestStoreTimeResponse{Timestamp: stored})
+	return x.Ext(codec.EarliestStoreTimeResponse{Timestamp: stored})
 }
 
 // cloneOffset answers 314: it copies the progress of one group to another. Without a topic it copies that in all topics
 // of the source. Apache intends the same, but does nothing in that case.
-func (svc *Service) cloneOffset(_ *rpc.Exchange, h *protocol.CloneGroupOffsetHeader) error {
+func (svc *Service) cloneOffset(_ *rpc.Exchange, h *codec.CloneGroupOffsetHeader) error {
 	if !svc.lead.Writes() {
 		return lead.ErrNotWriting
 	}
@@ -194,7 +195,7 @@ func (svc *Service) Subscribes(group, topic string) bool {
 
 // correctionOffset answers 308: the lowest offset of any group in each queue of a topic, or math.MaxInt64 where
 // compareGroup is behind all of them. The offsets of filterGroups are deleted first, as in Apache.
-func (svc *Service) correctionOffset(x *rpc.Exchange, h *protocol.QueryCorrectionOffsetHeader) error {
+func (svc *Service) correctionOffset(x *rpc.Exchange, h *codec.QueryCorrectionOffsetHeader) error {
 	for group := range strings.SplitSeq(h.FilterGroups, ",") {
 		group = strings.TrimSpace(group)
 		if group == "" {
@@ -229,12 +230,12 @@ func (svc *Service) correctionOffset(x *rpc.Exchange, h *protocol.QueryCorrectio
 			lowest[id] = math.MaxInt64
 		}
 	}
-	return x.Body(protocol.CorrectionOffsetBody{CorrectionOffsets: lowest})
+	return x.Body(codec.CorrectionOffsetBody{CorrectionOffsets: lowest})
 }
 
 // topicsByConsumer answers 343.
-func (svc *Service) topicsByConsumer(x *rpc.Exchange, h *protocol.GroupHeader) error {
-	return x.Body(protocol.TopicList{
+func (svc *Service) topicsByConsumer(x *rpc.Exchange, h *codec.GroupHeader) error {
+	return x.Body(codec.TopicList{
 		TopicList:  svc.topicsOf(h.Group),
 		BrokerAddr: svc.Advertised(),
 	})

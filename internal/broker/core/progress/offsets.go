@@ -11,7 +11,7 @@ import (
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/broker/core/tables"
 	"rmq/internal/wire/acl"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Service answers how far consumer groups are, and moves them, whether they pull, pop or consume lite topics.
@@ -57,8 +57,8 @@ func (svc *Service) Routes(m *rpc.Mux) {
 	consumer := m.Family(rpc.FamilyConsumer)
 	mayQuery := rpc.GroupAndTopic("consumerGroup", acl.Sub|acl.Get)
 	mayCommit := rpc.GroupAndTopic("consumerGroup", acl.Sub|acl.Update)
-	consumer(protocol.RequestQueryConsumerOffset, mayQuery, rpc.Handle(svc.queryOffset))
-	consumer(protocol.RequestUpdateConsumerOffset, mayCommit, rpc.Handle(svc.updateOffset))
+	consumer(codec.RequestQueryConsumerOffset, mayQuery, rpc.Handle(svc.queryOffset))
+	consumer(codec.RequestUpdateConsumerOffset, mayCommit, rpc.Handle(svc.updateOffset))
 
 	mayRead := acl.Topic("topic", acl.Sub|acl.Get)
 	mayClone := acl.Every(
@@ -71,12 +71,12 @@ func (svc *Service) Routes(m *rpc.Mux) {
 		rpc.GroupAndTopic("compareGroup", acl.Get),
 	)
 	admin := m.Family(rpc.FamilyAdmin)
-	admin(protocol.RequestGetMaxOffset, mayRead, m.Current(rpc.Handle(svc.maxOffset)))
-	admin(protocol.RequestGetMinOffset, mayRead, rpc.Handle(svc.minOffset))
-	admin(protocol.RequestSearchOffsetByTimestamp, mayRead, m.Current(rpc.Handle(svc.searchOffset)))
-	admin(protocol.RequestGetEarliestMsgStoreTime, mayRead, rpc.Handle(svc.earliestStoreTime))
-	admin(protocol.RequestCloneGroupOffset, mayClone, m.Leading(rpc.Handle(svc.cloneOffset)))
-	admin(protocol.RequestQueryCorrectionOffset, mayCorrect, rpc.Handle(svc.correctionOffset))
-	admin(protocol.RequestQueryTopicsByConsumer, acl.Group("group", acl.Get), rpc.Handle(svc.topicsByConsumer))
-	admin(protocol.RequestGetAllConsumerOffset, acl.Node, rpc.Handle(svc.allOffsets))
+	admin(codec.RequestGetMaxOffset, mayRead, m.Current(rpc.Handle(svc.maxOffset)))
+	admin(codec.RequestGetMinOffset, mayRead, rpc.Handle(svc.minOffset))
+	admin(codec.RequestSearchOffsetByTimestamp, mayRead, m.Current(rpc.Handle(svc.searchOffset)))
+	admin(codec.RequestGetEarliestMsgStoreTime, mayRead, rpc.Handle(svc.earliestStoreTime))
+	admin(codec.RequestCloneGroupOffset, mayClone, m.Leading(rpc.Handle(svc.cloneOffset)))
+	admin(codec.RequestQueryCorrectionOffset, mayCorrect, rpc.Handle(svc.correctionOffset))
+	admin(codec.RequestQueryTopicsByConsumer, acl.Group("group", acl.Get), rpc.Handle(svc.topicsByConsumer))
+	admin(codec.RequestGetAllConsumerOffset, acl.Node, rpc.Handle(svc.allOffsets))
 }

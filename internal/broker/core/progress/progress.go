@@ -6,8 +6,8 @@ import (
 	"rmq/engine"
 	"rmq/internal/broker/core/clients"
 	"rmq/internal/broker/core/names"
+	"rmq/internal/wire/codec"
 	"rmq/message"
-	"rmq/remoting/protocol"
 )
 
 // ProgressOf returns the progress of a group in a queue. Without a committed offset it counts from where the group
@@ -105,7 +105,7 @@ func (svc *Service) beginOf(group, topic string, queueID int32) int64 {
 	switch {
 	case members != nil && members.Subscription(topic) == nil && !fixed:
 		return high // the members have chosen other queues
-	case from == protocol.ConsumeFromFirstOffset:
+	case from == codec.ConsumeFromFirstOffset:
 		return low
 	case fixed:
 		return start
@@ -113,7 +113,7 @@ func (svc *Service) beginOf(group, topic string, queueID int32) int64 {
 		return low
 	case members == nil:
 		return low // it is not known where they would begin: count all there is
-	case from == protocol.ConsumeFromTimestamp:
+	case from == codec.ConsumeFromTimestamp:
 		since := svc.StoreClock.Now().Add(-consumeTimestampDefault).UnixMilli()
 		search := svc.store.OffsetByTime
 		if svc.store.Cold(topic, queueID, low) {

@@ -10,6 +10,7 @@ import (
 	"rmq/internal/base/memory"
 	"rmq/internal/broker/core/longpoll"
 	"rmq/internal/server/quota"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -366,7 +367,7 @@ func (h *heldPull) Run() {
 	}
 
 	if no := svc.meta.Barred(h.Group.GroupName, op.Topic.TopicName); no != nil {
-		op.resp = protocol.PullResponse{NextBeginOffset: op.offset}
+		op.resp = codec.PullResponse{NextBeginOffset: op.offset}
 		op.end(no.Code, no.Remark)
 		op.Release()
 		return

@@ -20,6 +20,7 @@ import (
 	"rmq/internal/disk/evidence"
 	"rmq/internal/server/quota"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/filter"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
@@ -101,7 +102,7 @@ type PullOp struct {
 	queued   bool           // it counts among the waiting requests of its connection
 	later    bool           // the client reads too slowly, and must repeat the pull
 	err      error          // of the read; records before it are still in result
-	resp     protocol.PullResponse
+	resp     codec.PullResponse
 	ranges   []remoting.Range // the body of the answer, see gather
 	names    []byte           // scratch of note
 }
@@ -120,10 +121,10 @@ func (svc *Service) newPullPool() sync.Pool {
 
 // ServePull answers a pull (11, 361) on the reader of its connection when the records are in memory,
 // hands it to the pull executor when they are not, and holds it when there are none yet.
-func (svc *Service) ServePull(cs *pullConn, req *protocol.Command) {
+func (svc *Service) ServePull(cs *pullConn, req *codec.Command) {
 	h := &cs.pull
-	defer func() { *h = protocol.PullHeader{} }() // it would keep the buffer of the request alive
-	if err := protocol.ParsePullHeader(req, h); err != nil {
+	defer func() { *h = codec.PullHeader{} }() // it would keep the buffer of the request alive
+	if err := codec.ParsePullHeader(req, h); err != nil {
 		no := reject.New(protocol.ResponseSystemError, err.Error())
 		svc.refusePull(cs, req, no, forbidNothing)
 		return
@@ -137,7 +138,7 @@ func (svc *Service) ServePull(cs *pullConn, req *protocol.Command) {
 		cs:      cs,
 		opaque:  req.Opaque,
 		ser:     req.Serialize,
-		lite:    req.Code == int32(protocol.RequestLitePullMessage),
+		lite:    req.Code == int32(codec.RequestLitePullMessage),
 		queueID: h.QueueID,
 		offset:  h.QueueOffset,
 		count:   h.MaxMsgNums,
@@ -154,7 +155,7 @@ func (svc *Service) ServePull(cs *pullConn, req *protocol.Command) {
 	}
 
 	svc.clients.Locks.Used(op.Group.GroupName, op.Topic.TopicName, op.queueID)
-	if h.SysFlag&protocol.PullCommitOffset != 0 {
+	if h.SysFlag&codec.PullCommitOffset != 0 {
 		svc.clients.Begin(op.Group.GroupName, op.Topic.TopicName)
 		svc.clients.Offsets.Commit(h.ConsumerGroup, h.Topic, h.QueueID, h.CommitOffset)
 	}
@@ -166,7 +167,7 @@ func (svc *Service) ServePull(cs *pullConn, req *protocol.Command) {
 
 	op.suspend = 0
 	c := svc.Conf()
-	mayHold := h.SysFlag&protocol.PullSuspend != 0
+	mayHold := h.SysFlag&codec.PullSuspend != 0
 	if mayHold && h.SuspendMillis > 0 {
 		op.suspend = longpoll.Time(h.SuspendMillis)
 		if !c.LongPolling {
@@ -222,7 +223,7 @@ func (op *PullOp) endsAtQueueEnd() bool {
 }
 
 // checkPull validates a pull, in the same order as Apache, and fills in its group, topic and filter.
-func (svc *Service) checkPull(p *PullParams, h *protocol.PullHeader) (*reject.Error, Forbidden) {
+func (svc *Service) checkPull(p *PullParams, h *codec.PullHeader) (*reject.Error, Forbidden) {
 	c := svc.Conf()
 	if !c.SlaveRead && !svc.lead.Leads() && !svc.lead.InOldRoutes() {
 		const remark = "[REJECTREQUEST]system busy, start flow control for a while: " +
@@ -255,7 +256,7 @@ func (svc *Service) checkPull(p *PullParams, h *protocol.PullHeader) (*reject.Er
 	if g != nil {
 		p.sub = g.SubscriptionBytes(h.Topic)
 	}
-	if h.SysFlag&protocol.PullSubscription != 0 {
+	if h.SysFlag&codec.PullSubscription != 0 {
 		return svc.FilterOfRequest(p, h), forbidNothing
 	}
 	return svc.filterOfGroup(p, h, g)
@@ -315,7 +316,7 @@ func (svc *Service) selector(expressionType string, text []byte) (*filter.Select
 }
 
 // FilterOfRequest sets the filter of p from the expression that the pull carries.
-func (svc *Service) FilterOfRequest(p *PullParams, h *protocol.PullHeader) *reject.Error {
+func (svc *Service) FilterOfRequest(p *PullParams, h *codec.PullHeader) *reject.Error {
 	if !IsTag(string(h.ExpressionType)) {
 		var no *reject.Error
 		p.Selector, no = svc.selector(string(h.ExpressionType), h.Subscription)
@@ -342,7 +343,7 @@ func (svc *Service) FilterOfRequest(p *PullParams, h *protocol.PullHeader) *reje
 }
 
 // filterOfGroup sets the filter of p from the subscription in the heartbeats of the group's members.
-func (svc *Service) filterOfGroup(p *PullParams, h *protocol.PullHeader, g *clients.ConsumerGroupInfo) (*reject.Error, Forbidden) {
+func (svc *Service) filterOfGroup(p *PullParams, h *codec.PullHeader, g *clients.ConsumerGroupInfo) (*reject.Error, Forbidden) {
 	if g == nil {
 		const remark = "the consumer's group info not exist, it has sent no heartbeat"
 		return reject.New(protocol.ResponseSubscriptionNotExist, remark), forbidNothing
@@ -456,7 +457,7 @@ func (op *PullOp) readScreened() error {
 }
 
 // maxPullBytes leaves room for a header in the largest frame; records are not that large.
-const maxPullBytes = protocol.MaxFrameBytes - 64<<10
+const maxPullBytes = codec.MaxFrameBytes - 64<<10
 
 // onDisk reports whether the records are so old that they have probably left the page cache.
 func (op *PullOp) onDisk() bool {
@@ -521,13 +522,13 @@ const unread = "responses wait to be read on this connection: ask again"
 
 // pullPanicked answers a pull whose goroutine has panicked with p.
 func (cs *pullConn) pullPanicked(opaque int32, ser protocol.Serialize, p any) {
-	req := &protocol.Command{Code: int32(protocol.RequestPullMessage), Opaque: opaque, Serialize: ser}
+	req := &codec.Command{Code: int32(codec.RequestPullMessage), Opaque: opaque, Serialize: ser}
 	cs.Wire.Panicked(req, p)
 }
 
 // Refuse implements the job of an executor.
 func (op *PullOp) Refuse(cause string) {
-	op.resp = protocol.PullResponse{NextBeginOffset: op.offset}
+	op.resp = codec.PullResponse{NextBeginOffset: op.offset}
 	op.end(protocol.ResponseSystemBusy, cause)
 	op.Release()
 }
@@ -557,7 +558,7 @@ func (op *PullOp) finish() {
 
 	r := &op.Result
 	if op.err != nil && r.Count() == 0 {
-		op.resp = protocol.PullResponse{
+		op.resp = codec.PullResponse{
 			NextBeginOffset: op.offset,
 			MinOffset:       r.MinOffset,
 			MaxOffset:       r.MaxOffset,
@@ -570,7 +571,7 @@ func (op *PullOp) finish() {
 	stuck := op.screen.Refusal != nil && r.Count() == 0 && r.NextOffset <= op.offset
 	needsLeader := stuck && op.screen.HasRetries() && svc.lead.Follows()
 	if no := op.screen.Refusal; stuck && !needsLeader {
-		op.resp = protocol.PullResponse{NextBeginOffset: op.offset}
+		op.resp = codec.PullResponse{NextBeginOffset: op.offset}
 		op.end(no.Code, no.Remark)
 		op.Release()
 		return
@@ -610,7 +611,7 @@ func (op *PullOp) finish() {
 		code = protocol.ResponsePullRetryImmediately
 	}
 
-	op.resp = protocol.PullResponse{
+	op.resp = codec.PullResponse{
 		NextBeginOffset: next,
 		MinOffset:       r.MinOffset,
 		MaxOffset:       r.MaxOffset,
@@ -640,7 +641,7 @@ func (op *PullOp) finish() {
 // again makes the client repeat the pull at the same offset.
 func (op *PullOp) again(remark string) {
 	low, high, _ := op.cs.svc.store.Backend.QueueRange(op.Topic.TopicName, op.queueID)
-	op.resp = protocol.PullResponse{
+	op.resp = codec.PullResponse{
 		NextBeginOffset: op.offset,
 		MinOffset:       low,
 		MaxOffset:       high,
@@ -758,7 +759,7 @@ func (op *PullOp) moved(group, topic []byte) bool {
 // answerReset sends the client to the offset that a tool has set for its group.
 func (op *PullOp) answerReset(to int64) {
 	low, high, _ := op.cs.svc.store.Backend.QueueRange(op.Topic.TopicName, op.queueID)
-	op.resp = protocol.PullResponse{
+	op.resp = codec.PullResponse{
 		NextBeginOffset: to,
 		MinOffset:       low,
 		MaxOffset:       high,
@@ -770,7 +771,7 @@ func (op *PullOp) answerReset(to int64) {
 // end answers without records.
 func (op *PullOp) end(code protocol.ResponseCode, remark string) {
 	c := op.cs.Wire
-	answer := protocol.AppendPullResponse(c.Begin(), op.opaque, op.ser, code, remark, &op.resp, 0)
+	answer := codec.AppendPullResponse(c.Begin(), op.opaque, op.ser, code, remark, &op.resp, 0)
 	c.End(answer)
 }
 
@@ -801,7 +802,7 @@ func (op *PullOp) beginFound(r *engine.ReadResult) []byte {
 	size := op.Gather(r)
 	op.note(code, r.NextOffset)
 	op.owner.meta.Quotas.Settle(&op.grant, quota.Amount{Messages: int64(r.Count()), Bytes: int64(r.Bytes)})
-	return protocol.AppendPullResponse(op.cs.Wire.Begin(), op.opaque, op.ser, code, op.screen.remark(r.Status), &op.resp, size)
+	return codec.AppendPullResponse(op.cs.Wire.Begin(), op.opaque, op.ser, code, op.screen.remark(r.Status), &op.resp, size)
 }
 
 // Release implements remoting.Payload: it releases the records and returns op to the pool.
@@ -821,7 +822,7 @@ func (op *PullOp) Release() {
 	op.suspend = 0
 	op.early = false
 	op.query = engine.ReadQuery{}
-	op.resp = protocol.PullResponse{}
+	op.resp = codec.PullResponse{}
 	op.err = nil
 	op.rec = message.Record{}
 	op.props = nil
@@ -830,15 +831,15 @@ func (op *PullOp) Release() {
 }
 
 // refusePull answers a pull that does not get as far as the store.
-func (svc *Service) refusePull(cs *pullConn, req *protocol.Command, no *reject.Error, why Forbidden) {
+func (svc *Service) refusePull(cs *pullConn, req *codec.Command, no *reject.Error, why Forbidden) {
 	if req.IsOneway() {
 		return
 	}
-	resp := protocol.PullResponse{
+	resp := codec.PullResponse{
 		NextBeginOffset: cs.pull.QueueOffset,
 		ForbiddenType:   int32(why),
 	}
 	c := cs.Wire
-	answer := protocol.AppendPullResponse(c.Begin(), req.Opaque, req.Serialize, no.Code, no.Remark, &resp, 0)
+	answer := codec.AppendPullResponse(c.Begin(), req.Opaque, req.Serialize, no.Code, no.Remark, &resp, 0)
 	c.End(answer)
 }

@@ -13,6 +13,7 @@ import (
 	"rmq/internal/broker/core/msgstore"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -40,7 +41,7 @@ type Service struct {
 type pullConn struct {
 	*rpc.Conn
 	svc  *Service
-	pull protocol.PullHeader // owned by the reader of the connection
+	pull codec.PullHeader // owned by the reader of the connection
 
 	// Guarded by the lock of PullRequestHold.
 	held *heldPull // the newest held pull
@@ -59,10 +60,10 @@ func New(e *env.Env, l *lead.Lead, store *msgstore.Store, mux *rpc.Mux, meta *me
 
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
-	serve := func(c *rpc.Conn, req *protocol.Command) { svc.ServePull(svc.Conns.Of(c), req) }
-	m.RegisterHot(protocol.RequestPullMessage, rpc.FamilyPull, acl.PullOrLook, serve)
-	m.RegisterHot(protocol.RequestLitePullMessage, rpc.FamilyLitePull, acl.PullOrLook, serve)
-	m.Register(protocol.RequestCheckClientConfig, rpc.FamilyClient, acl.CheckClient, rpc.Handle(svc.checkClientConfig))
+	serve := func(c *rpc.Conn, req *codec.Command) { svc.ServePull(svc.Conns.Of(c), req) }
+	m.RegisterHot(codec.RequestPullMessage, rpc.FamilyPull, acl.PullOrLook, serve)
+	m.RegisterHot(codec.RequestLitePullMessage, rpc.FamilyLitePull, acl.PullOrLook, serve)
+	m.Register(codec.RequestCheckClientConfig, rpc.FamilyClient, acl.CheckClient, rpc.Handle(svc.checkClientConfig))
 }
 
 // RoleChanged wakes the pulls that wait for a leader, if there is one.

@@ -6,6 +6,7 @@ import (
 
 	"rmq/internal/broker/core/longpoll"
 	"rmq/internal/server/quota"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -60,7 +61,7 @@ func (h *heldPull) endQuotaWait(g quota.Grant, err error) {
 		op.again(err.Error())
 		return
 	}
-	op.resp = protocol.PullResponse{NextBeginOffset: op.offset}
+	op.resp = codec.PullResponse{NextBeginOffset: op.offset}
 	op.end(protocol.ResponseFlowControl, err.Error())
 	op.Release()
 }

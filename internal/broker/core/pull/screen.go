@@ -8,6 +8,7 @@ import (
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/withheld"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -89,7 +90,7 @@ func (s *Screen) leavesToMember(p *PullParams, m *message.Record) (yes bool) {
 	if len(members) > 0 || rules == nil {
 		return yes
 	}
-	return slices.ContainsFunc(rules.Table.ListUsers(""), func(u protocol.UserInfo) bool {
+	return slices.ContainsFunc(rules.Table.ListUsers(""), func(u codec.UserInfo) bool {
 		who := rules.Caller(u.Username, p.cs.Source(svc.Conf()), p.cs.ClaimedAddr())
 		return who.Limited() && who.CheckGroup([]byte(p.Group.GroupName), acl.Sub) == nil && svc.meta.CheckMessage(who, m, acl.Sub) == nil
 	})

@@ -7,9 +7,9 @@ import (
 	"rmq/engine"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/filter"
 	"rmq/message"
-	"rmq/remoting/protocol"
 )
 
 // selectors caches compiled SQL92 expressions, because groups use theirs for each pull.
@@ -74,8 +74,8 @@ func (p *PullParams) Takes(a *engine.Arrival) bool {
 
 // checkClientConfig answers 46: whether a subscription can be served.
 func (svc *Service) checkClientConfig(x *rpc.Exchange, _ *rpc.NoHeader) error {
-	var b protocol.CheckClientConfigBody
-	if err := protocol.DecodeBody(x.Req.Body, &b); err != nil {
+	var b codec.CheckClientConfigBody
+	if err := codec.DecodeBody(x.Req.Body, &b); err != nil {
 		return fmt.Errorf("client config: %w", err)
 	}
 

@@ -7,6 +7,7 @@ import (
 	"rmq/internal/base/config"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -15,17 +16,17 @@ import (
 var fixedConfig = [][2]string{{"filterServerNums", "0"}}
 
 // brokerConfig answers 26: all keys as a property file.
-func (svc *Service) brokerConfig(x *rpc.Exchange, h *protocol.ConfigHeader) error {
+func (svc *Service) brokerConfig(x *rpc.Exchange, h *codec.ConfigHeader) error {
 	// The standing first, so that the keys are at least as new.
 	if svc.Conf().FromNode(x.Req) {
-		protocol.EncodeExt(x.Resp, svc.standing())
+		codec.EncodeExt(x.Resp, svc.standing())
 	}
 	x.Resp.Body = svc.Settings.Load().AppendText(nil, h.Origins)
 	for _, kv := range fixedConfig {
 		x.Resp.Body = config.AppendProperty(x.Resp.Body, kv[0], kv[1])
 	}
-	version := protocol.EncodeBody(svc.configVersion.Load())
-	return x.Ext(protocol.GetBrokerConfigResponse{Version: string(version)})
+	version := codec.EncodeBody(svc.configVersion.Load())
+	return x.Ext(codec.GetBrokerConfigResponse{Version: string(version)})
 }
 
 // updateBrokerConfig answers 25: it changes live keys, all or none. The remark of the answer carries the notices

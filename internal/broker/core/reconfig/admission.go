@@ -15,7 +15,7 @@ import (
 	"rmq/internal/broker/core/names"
 	"rmq/internal/server/health"
 	"rmq/internal/wire/acl"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Replicas must agree on who may enter. The leader puts its switches of access control into the log, and the others
@@ -65,8 +65,8 @@ func (svc *Service) Load() error {
 	return nil
 }
 
-// SetMaster implements [feature.Feature].
-func (svc *Service) SetMaster(bool) {
+// Lead implements [feature.Feature].
+func (svc *Service) Lead(*lead.Term) {
 	svc.ledSince.Store(svc.Clock().UnixMilli())
 }
 
@@ -173,7 +173,7 @@ func (svc *Service) Unfit() error {
 }
 
 // MayMend reports whether this node has only a switch wrong, and a super user has signed req.
-func (svc *Service) MayMend(req *protocol.Command) bool {
+func (svc *Service) MayMend(req *codec.Command) bool {
 	var strict acl.Guard
 	strict.Set(&acl.Rules{Authorize: true, Table: svc.meta.Users.Table()})
 	right := acl.Cluster(acl.Update)

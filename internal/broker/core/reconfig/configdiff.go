@@ -10,6 +10,7 @@ import (
 
 	"rmq/internal/base/config"
 	"rmq/internal/broker/core/lead"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -175,12 +176,12 @@ func (svc *Service) differencesFrom(others []replica) (all []configDifference) {
 func (svc *Service) sharedKeysOf(ctx context.Context, addr string, s *standing) map[string]string {
 	ctx, cancel := context.WithTimeout(ctx, comparePeriod)
 	defer cancel()
-	req := protocol.NewRequest(protocol.RequestGetBrokerConfig)
+	req := codec.NewRequest(codec.RequestGetBrokerConfig)
 	resp, err := svc.Peers.Call(ctx, addr, req)
 	if err == nil && resp.Code == int32(protocol.ResponseNoPermission) {
 		return map[string]string{switchKeys[0]: "true"} // it requires users, and this node lacks its secret
 	}
-	if err != nil || resp.Err() != nil || protocol.DecodeExt(resp, s) != nil {
+	if err != nil || resp.Err() != nil || codec.DecodeExt(resp, s) != nil {
 		return nil
 	}
 	properties, err := config.ParseProperties(resp.Body)

@@ -21,6 +21,7 @@ import (
 	"rmq/internal/broker/core/tables"
 	"rmq/internal/disk/bakfile"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -86,8 +87,8 @@ func New(
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
 	admin := m.Family(rpc.FamilyAdmin)
-	admin(protocol.RequestGetBrokerConfig, acl.Cluster(acl.Get), rpc.Handle(svc.brokerConfig))
-	admin(protocol.RequestUpdateBrokerConfig, acl.Cluster(acl.Update), rpc.Handle(svc.updateBrokerConfig))
+	admin(codec.RequestGetBrokerConfig, acl.Cluster(acl.Get), rpc.Handle(svc.brokerConfig))
+	admin(codec.RequestUpdateBrokerConfig, acl.Cluster(acl.Update), rpc.Handle(svc.updateBrokerConfig))
 }
 
 // Restore puts the changes of earlier processes in force. It is called before any feature loads.

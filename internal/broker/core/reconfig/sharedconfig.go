@@ -17,6 +17,7 @@ import (
 	"rmq/internal/broker/core/conf"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -428,7 +429,7 @@ func (svc *Service) tellConfig(
 	if addr == "" {
 		return "", errors.New("its address is not known")
 	}
-	req := protocol.NewRequest(protocol.RequestUpdateBrokerConfig)
+	req := codec.NewRequest(codec.RequestUpdateBrokerConfig)
 	for key, value := range values {
 		req.Body = config.AppendProperty(req.Body, key, value)
 	}

@@ -23,6 +23,7 @@ import (
 	"rmq/internal/server/health"
 	"rmq/internal/server/reach"
 	"rmq/internal/server/witness"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/internal/wire/retire"
 	"rmq/remoting/protocol"
@@ -38,7 +39,7 @@ const (
 )
 
 // plainRegisterBytes is the largest registration that is sent uncompressed.
-const plainRegisterBytes = protocol.MaxFrameBytes / 2
+const plainRegisterBytes = codec.MaxFrameBytes / 2
 
 // leastTopicBytes is less than any topic takes in a plain registration.
 const leastTopicBytes = 100
@@ -56,7 +57,7 @@ type Registrar struct {
 	// orders is called with the order configuration.
 	orders func(ctx context.Context, table map[string]string)
 	// Answered is called with each answer of a name server. It may be nil.
-	Answered func(resp *protocol.Command)
+	Answered func(resp *codec.Command)
 	// Way reports whether producers may send to the leader by way of this node. It may be nil.
 	Way func() bool
 	// Yielded reports whether this node has just handed the lead over. It may be nil.
@@ -284,7 +285,7 @@ func (r *Registrar) keep(ctx context.Context, t *nameServer) error {
 			reported = true
 		}
 		pause := registerRetry
-		if errors.Is(err, protocol.ErrTooLarge) {
+		if errors.Is(err, codec.ErrTooLarge) {
 			// The table takes long to encode, and does not get smaller by itself.
 			pause = r.Conf().RegisterPeriod
 		}
@@ -389,7 +390,7 @@ func (r *Registrar) bind(ctx context.Context, conn *remoting.Conn) error {
 	if r.Conf().Node().AccessKey == "" {
 		return nil
 	}
-	resp, err := conn.Call(ctx, protocol.NewRequest(protocol.RequestGetNonce))
+	resp, err := conn.Call(ctx, codec.NewRequest(codec.RequestGetNonce))
 	if err != nil {
 		return err
 	}
@@ -401,8 +402,8 @@ func (r *Registrar) bind(ctx context.Context, conn *remoting.Conn) error {
 func (r *Registrar) Outdated(ctx context.Context, conn *remoting.Conn) bool {
 	c := r.Conf()
 	id, epoch := r.Identity()
-	req := protocol.NewRequest(protocol.RequestQueryDataVersion)
-	protocol.EncodeExt(req, &protocol.QueryDataVersionHeader{
+	req := codec.NewRequest(codec.RequestQueryDataVersion)
+	codec.EncodeExt(req, &codec.QueryDataVersionHeader{
 		BrokerName:  c.BrokerName,
 		BrokerAddr:  c.Address(c.BrokerIP1, c.ListenPort),
 		ClusterName: c.BrokerClusterName,
@@ -410,7 +411,7 @@ func (r *Registrar) Outdated(ctx context.Context, conn *remoting.Conn) bool {
 	})
 	version := r.Topics.DataVersion()
 	version.StateVersion = epoch
-	req.Body = protocol.EncodeBody(version)
+	req.Body = codec.EncodeBody(version)
 
 	ctx, cancel := context.WithTimeout(ctx, c.RegisterTimeout)
 	defer cancel()
@@ -424,8 +425,8 @@ func (r *Registrar) Outdated(ctx context.Context, conn *remoting.Conn) bool {
 // heartbeat renews the registration without sending the topics. It also shows a node whose name is taken to mqadmin health.
 func (r *Registrar) heartbeat(conn *remoting.Conn) error {
 	c := r.Conf()
-	req := protocol.NewRequest(protocol.RequestBrokerHeartbeat)
-	protocol.EncodeExt(req, &protocol.BrokerHeartbeatHeader{
+	req := codec.NewRequest(codec.RequestBrokerHeartbeat)
+	codec.EncodeExt(req, &codec.BrokerHeartbeatHeader{
 		ClusterName: c.BrokerClusterName,
 		BrokerAddr:  c.Address(c.BrokerIP1, c.ListenPort),
 		BrokerName:  c.BrokerName,
@@ -489,7 +490,7 @@ func (r *Registrar) register(
 	c := r.Conf()
 	id, epoch := r.identityAt(ctx, conn)
 
-	var body protocol.RegisterBrokerBody
+	var body codec.RegisterBrokerBody
 	body.FilterServerList = []string{}
 	w := &body.TopicConfigSerializeWrapper
 	w.DataVersion = version
@@ -512,11 +513,11 @@ func (r *Registrar) register(
 	}
 
 	// Skip the plain form if it is certain to be too large.
-	req := protocol.NewRequest(protocol.RequestRegisterBroker)
+	req := codec.NewRequest(codec.RequestRegisterBroker)
 	var err error
 	large := len(topics)*leastTopicBytes > plainRegisterBytes
 	if !large {
-		if req.Body, err = protocol.EncodeRegisterBroker(&body, false); err != nil {
+		if req.Body, err = codec.EncodeRegisterBroker(&body, false); err != nil {
 			return err
 		}
 	}
@@ -524,18 +525,18 @@ func (r *Registrar) register(
 	// lacks the system flags of topics.
 	compressed := large || len(req.Body) > plainRegisterBytes
 	if compressed {
-		if req.Body, err = protocol.EncodeRegisterBroker(&body, true); err != nil {
+		if req.Body, err = codec.EncodeRegisterBroker(&body, true); err != nil {
 			return err
 		}
 	}
 
-	h := protocol.RegisterBrokerHeader{
+	h := codec.RegisterBrokerHeader{
 		BrokerName:   c.BrokerName,
 		BrokerAddr:   c.Address(c.BrokerIP1, c.ListenPort),
 		ClusterName:  c.BrokerClusterName,
 		HAServerAddr: c.Address(c.BrokerIP2, c.HAListenPort),
 		BrokerID:     id,
-		BodyCRC32:    protocol.BodyCRC(req.Body),
+		BodyCRC32:    codec.BodyCRC(req.Body),
 		Compressed:   compressed,
 		// False, but present: only then do name servers take topics from a slave whose master is away.
 		EnableActingMaster: new(bool),
@@ -549,7 +550,7 @@ func (r *Registrar) register(
 		way := r.Way()
 		h.WriteForwarding = &way
 	}
-	protocol.EncodeExt(req, &h)
+	codec.EncodeExt(req, &h)
 	if c.AnyID() {
 		req.Add(witness.ExtAnyID, "true")
 	}
@@ -589,8 +590,8 @@ func (r *Registrar) register(
 		r.Answered(resp)
 	}
 	if len(resp.Body) > 0 && r.orders != nil {
-		var kv protocol.KVTable
-		if err := protocol.DecodeBody(resp.Body, &kv); err != nil {
+		var kv codec.KVTable
+		if err := codec.DecodeBody(resp.Body, &kv); err != nil {
 			r.Log.Warn("the order configuration of a name server cannot be read", "addr", t.addr, "err", err)
 		} else {
 			r.orders(ctx, kv.Table)
@@ -603,8 +604,8 @@ func (r *Registrar) register(
 func (r *Registrar) unregister(ctx context.Context, addr string) error {
 	c := r.Conf()
 	id, _ := r.Identity()
-	req := protocol.NewRequest(protocol.RequestUnregisterBroker)
-	protocol.EncodeExt(req, &protocol.UnregisterBrokerHeader{
+	req := codec.NewRequest(codec.RequestUnregisterBroker)
+	codec.EncodeExt(req, &codec.UnregisterBrokerHeader{
 		BrokerName:  c.BrokerName,
 		BrokerAddr:  c.Address(c.BrokerIP1, c.ListenPort),
 		ClusterName: c.BrokerClusterName,
@@ -618,7 +619,7 @@ func (r *Registrar) unregister(ctx context.Context, addr string) error {
 	if err == nil {
 		err = r.bind(ctx, conn) // the connection may be new
 	}
-	var resp *protocol.Command
+	var resp *codec.Command
 	if err == nil {
 		r.identityAt(ctx, conn) // for its wait
 		resp, err = conn.Call(ctx, req)

@@ -11,6 +11,7 @@ import (
 
 	"rmq/internal/base/run"
 	"rmq/internal/server/health"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -230,12 +231,12 @@ func (r *Registrar) listedNodes(ctx context.Context, conn *remoting.Conn) (map[i
 	c := r.Conf()
 	ctx, cancel := context.WithTimeout(ctx, c.RegisterTimeout)
 	defer cancel()
-	resp, err := conn.Call(ctx, protocol.NewRequest(protocol.RequestGetBrokerClusterInfo))
+	resp, err := conn.Call(ctx, codec.NewRequest(codec.RequestGetBrokerClusterInfo))
 	if err != nil {
 		return nil, err
 	}
 	var info protocol.ClusterInfo
-	if readable := resp.Err() == nil && protocol.DecodeBody(resp.Body, &info) == nil; !readable {
+	if readable := resp.Err() == nil && codec.DecodeBody(resp.Body, &info) == nil; !readable {
 		return nil, nil
 	}
 	return maps.Collect(maps.All(info.BrokerAddrTable[c.BrokerName].BrokerAddrs)), nil
@@ -245,8 +246,8 @@ func (r *Registrar) listedNodes(ctx context.Context, conn *remoting.Conn) (map[i
 func (r *Registrar) claimOf(ctx context.Context, addr string, listedAsMaster bool) (*claim, error) {
 	ctx, cancel := context.WithTimeout(ctx, rivalLimit)
 	defer cancel()
-	req := protocol.NewRequest(protocol.RequestGetBrokerRuntimeInfo)
-	protocol.EncodeExt(req, &protocol.RuntimeInfoHeader{ReplicationOnly: true})
+	req := codec.NewRequest(codec.RequestGetBrokerRuntimeInfo)
+	codec.EncodeExt(req, &codec.RuntimeInfoHeader{ReplicationOnly: true})
 	resp, err := r.client.Call(ctx, addr, req)
 	if err != nil {
 		return nil, errors.Join(err, ctx.Err())
@@ -255,8 +256,8 @@ func (r *Registrar) claimOf(ctx context.Context, addr string, listedAsMaster boo
 	if err := resp.Err(); err != nil && (r.Conf().HasMembers() || !listedAsMaster || protocol.ResponseCode(resp.Code) != protocol.ResponseNoPermission) {
 		return nil, err
 	}
-	var info protocol.KVTable
-	_ = protocol.DecodeBody(resp.Body, &info) // as above
+	var info codec.KVTable
+	_ = codec.DecodeBody(resp.Body, &info) // as above
 	c := parseClaim(addr, info.Table, listedAsMaster)
 	return &c, nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"rmq/internal/base/host"
 	"rmq/internal/server/witness"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -54,8 +55,8 @@ func (w *witnesses) Poll(ctx context.Context) []witness.Info {
 	for i, addr := range addrs {
 		wait.Go(func() {
 			var info witness.Info
-			resp, err := w.call(ctx, addr, protocol.RequestPollWitness, w.pollHeader())
-			if err == nil && protocol.DecodeBody(resp.Body, &info) == nil {
+			resp, err := w.call(ctx, addr, codec.RequestPollWitness, w.pollHeader())
+			if err == nil && codec.DecodeBody(resp.Body, &info) == nil {
 				info.Addr = addr
 				all[i] = info
 			}
@@ -72,23 +73,23 @@ func (w *witnesses) pollHeader() *witness.PollHeader {
 
 // Reach implements [witness.Client].
 func (w *witnesses) Reach(ctx context.Context, addr string) error {
-	_, err := w.call(ctx, addr, protocol.RequestPollWitness, w.pollHeader())
+	_, err := w.call(ctx, addr, codec.RequestPollWitness, w.pollHeader())
 	return err
 }
 
 // Claim implements [witness.Client].
 func (w *witnesses) Claim(ctx context.Context, addr string, t witness.Ticket, node string) (granted bool, err error) {
 	h := &witness.ClaimHeader{Broker: w.svc.Conf().BrokerName, Ticket: t.Number, Run: t.Run, Node: node}
-	resp, err := w.call(ctx, addr, protocol.RequestClaimTicket, h)
+	resp, err := w.call(ctx, addr, codec.RequestClaimTicket, h)
 	if err != nil {
 		return false, err
 	}
 	var outcome witness.ClaimResponse
-	err = protocol.DecodeExt(resp, &outcome)
+	err = codec.DecodeExt(resp, &outcome)
 	return outcome.Granted, err
 }
 
-func (w *witnesses) call(ctx context.Context, addr string, code protocol.RequestCode, header any) (*protocol.Command, error) {
+func (w *witnesses) call(ctx context.Context, addr string, code codec.RequestCode, header any) (*codec.Command, error) {
 	conn, err := w.svc.Peers.Conn(ctx, addr)
 	if err != nil {
 		return nil, err
@@ -100,8 +101,8 @@ func (w *witnesses) call(ctx context.Context, addr string, code protocol.Request
 		link = witnessLink{conn: conn, heard: time.Now()}
 	}
 
-	req := protocol.NewRequest(code)
-	protocol.EncodeExt(req, header)
+	req := codec.NewRequest(code)
+	codec.EncodeExt(req, header)
 	resp, err := w.exchange(ctx, &link, req)
 	if ctx.Err() != nil && time.Since(link.heard) > witnessSilence {
 		_ = conn.Close() // the next call dials again
@@ -115,7 +116,7 @@ func (w *witnesses) call(ctx context.Context, addr string, code protocol.Request
 }
 
 // exchange sends req over link, and updates that.
-func (w *witnesses) exchange(ctx context.Context, link *witnessLink, req *protocol.Command) (*protocol.Command, error) {
+func (w *witnesses) exchange(ctx context.Context, link *witnessLink, req *codec.Command) (*codec.Command, error) {
 	if link.unsupported {
 		return nil, errNoWitness
 	}

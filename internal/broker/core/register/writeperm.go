@@ -8,6 +8,7 @@ import (
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/internal/wire/retire"
 	"rmq/remoting/protocol"
@@ -18,8 +19,8 @@ import (
 func (svc *Service) Routes(m *rpc.Mux) {
 	set := m.Leading(rpc.Handle(svc.setWritePerm))
 	admin := m.Family(rpc.FamilyAdmin)
-	admin(protocol.RequestWipeWritePermOfBroker, acl.Cluster(acl.Update), set)
-	admin(protocol.RequestAddWritePermOfBroker, acl.Cluster(acl.Update), set)
+	admin(codec.RequestWipeWritePermOfBroker, acl.Cluster(acl.Update), set)
+	admin(codec.RequestAddWritePermOfBroker, acl.Cluster(acl.Update), set)
 	svc.Registrar.handler = &nameServerHandler{registrar: svc.Registrar, setWritePerm: set}
 }
 
@@ -31,7 +32,7 @@ func (svc *Service) setWritePerm(x *rpc.Exchange, h *retire.Header) error {
 	ctx, cancel := metadata.CreateContext()
 	defer cancel()
 	topics := svc.meta.Topics
-	wipe := x.Req.Code == int32(protocol.RequestWipeWritePermOfBroker)
+	wipe := x.Req.Code == int32(codec.RequestWipeWritePermOfBroker)
 	if svc.meta.Wiped.Swap(wipe) != wipe {
 		svc.Log.Info("write permission in routes changed", "wiped", wipe)
 	}
@@ -64,9 +65,9 @@ func (*nameServerHandler) Opened(*remoting.Conn)        {}
 func (*nameServerHandler) Drained(*remoting.Conn)       {}
 func (*nameServerHandler) Closed(*remoting.Conn, error) {}
 
-func (h *nameServerHandler) Serve(c *remoting.Conn, req *protocol.Command) {
-	code := protocol.RequestCode(req.Code)
-	if code != protocol.RequestWipeWritePermOfBroker && code != protocol.RequestAddWritePermOfBroker {
+func (h *nameServerHandler) Serve(c *remoting.Conn, req *codec.Command) {
+	code := codec.RequestCode(req.Code)
+	if code != codec.RequestWipeWritePermOfBroker && code != codec.RequestAddWritePermOfBroker {
 		rpc.Reply(c, req, reject.New(protocol.ResponseRequestCodeNotSupported, rpc.NotSupported(req.Code)))
 		return
 	}

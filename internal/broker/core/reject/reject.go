@@ -8,6 +8,7 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/base/memory"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -29,11 +30,11 @@ func New(code protocol.ResponseCode, remark string) *Error {
 }
 
 // Answer returns the response to req.
-func (r *Error) Answer(req *protocol.Command) *protocol.Command {
-	resp := protocol.NewResponse(req, r.Code, r.Remark)
+func (r *Error) Answer(req *codec.Command) *codec.Command {
+	resp := codec.NewResponse(req, r.Code, r.Remark)
 	if r.Leader != "" {
-		resp.Add(protocol.ExtLeaderAddr, r.Leader)
-		resp.AddInt(protocol.ExtLeaderTerm, r.Term)
+		resp.Add(codec.ExtLeaderAddr, r.Leader)
+		resp.AddInt(codec.ExtLeaderTerm, r.Term)
 	}
 	return resp
 }

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -26,13 +27,13 @@ func (mux *Mux) tick(now time.Time) {
 }
 
 // FromOwnClient reports whether rmq's client, or one of its tools or nodes, has made a request.
-func FromOwnClient(req *protocol.Command) bool {
-	return req.Language == protocol.Go && req.Version == protocol.Version
+func FromOwnClient(req *codec.Command) bool {
+	return req.Language == protocol.Go && req.Version == codec.Version
 }
 
 // noteUse is called on the reader with each request. rmq's own client, tools and nodes do not count: they find another
 // node as soon as this one rejects a request.
-func (mux *Mux) noteUse(cs *Conn, r *Route, req *protocol.Command) {
+func (mux *Mux) noteUse(cs *Conn, r *Route, req *codec.Command) {
 	if FromOwnClient(req) || cs.use.relays {
 		return
 	}
@@ -51,7 +52,7 @@ func (mux *Mux) noteUse(cs *Conn, r *Route, req *protocol.Command) {
 	}
 	for i := range req.Ext {
 		switch string(req.Ext[i].Key) {
-		case protocol.ExtForwardedFor, ExtRelayed, protocol.ExtProtocol:
+		case codec.ExtForwardedFor, ExtRelayed, codec.ExtProtocol:
 			cs.use.setRelay()
 			return
 		}

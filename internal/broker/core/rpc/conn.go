@@ -9,6 +9,7 @@ import (
 	"rmq/internal/broker/core/conf"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -143,11 +144,11 @@ func (mux *Mux) EachConn(f func(cs *Conn)) {
 //
 // With the credentials of the nodes, the connection counts as that client's from here on. Without them anybody could
 // claim any address, so the claim only restricts: policies must allow the client's address and the sender's.
-func (mux *Mux) forwardFor(c *remoting.Conn, req *protocol.Command) *protocol.Command {
-	text := req.GetString(protocol.ExtForwardedFor)
+func (mux *Mux) forwardFor(c *remoting.Conn, req *codec.Command) *codec.Command {
+	text := req.GetString(codec.ExtForwardedFor)
 	client, err := netip.ParseAddrPort(text)
 	if err != nil {
-		remark := fmt.Sprintf("%s is %.80q, use the client's IP:PORT", protocol.ExtForwardedFor, text)
+		remark := fmt.Sprintf("%s is %.80q, use the client's IP:PORT", codec.ExtForwardedFor, text)
 		return reject.New(protocol.ResponseInvalidParameter, remark).Answer(req)
 	}
 
@@ -156,11 +157,11 @@ func (mux *Mux) forwardFor(c *remoting.Conn, req *protocol.Command) *protocol.Co
 	if !mux.Conf().FromNode(req) {
 		cs.User.Claimed = client.Addr()
 		cs.Claimed.Store(&client)
-		return protocol.NewResponse(req, protocol.ResponseSuccess, "")
+		return codec.NewResponse(req, protocol.ResponseSuccess, "")
 	}
 	if err := c.ForwardFor(client); err != nil {
 		return reject.New(protocol.ResponseSystemBusy, err.Error()).Answer(req)
 	}
 	cs.Peer = client
-	return protocol.NewResponse(req, protocol.ResponseSuccess, "")
+	return codec.NewResponse(req, protocol.ResponseSuccess, "")
 }

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
-	"rmq/remoting/protocol"
 )
 
 // dispatchWait bounds the wait of [Mux.Current]. Stock clients give up at 3 s.
@@ -14,7 +14,7 @@ const dispatchWait = 2 * time.Second
 // Current wraps a processor that reads consume queues or the key index, so that it sees the messages that were acknowledged
 // before its request. Tools that skip a message if they find its key would otherwise send it twice.
 func (mux *Mux) Current(f Processor) Processor {
-	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+	return func(c *remoting.Conn, req *codec.Command) *codec.Command {
 		mux.AwaitDispatch()
 		return f(c, req)
 	}

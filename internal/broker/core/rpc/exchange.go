@@ -5,6 +5,7 @@ import (
 
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/stats"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -12,8 +13,8 @@ import (
 // Exchange is one request on its way to an answer.
 type Exchange struct {
 	Conn *remoting.Conn
-	Req  *protocol.Command
-	Resp *protocol.Command // SUCCESS, to be filled
+	Req  *codec.Command
+	Resp *codec.Command // SUCCESS, to be filled
 }
 
 // NoHeader is for requests without ext fields.
@@ -23,14 +24,14 @@ type NoHeader struct{}
 // returns an error: a [*reject.Error], or any other error,
 // which becomes a SYSTEM_ERROR.
 func Handle[H any](f func(x *Exchange, h *H) error) Processor {
-	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+	return func(c *remoting.Conn, req *codec.Command) *codec.Command {
 		x := Exchange{
 			Conn: c,
 			Req:  req,
-			Resp: protocol.NewResponse(req, protocol.ResponseSuccess, ""),
+			Resp: codec.NewResponse(req, protocol.ResponseSuccess, ""),
 		}
 		var h H
-		err := protocol.DecodeExt(req, &h)
+		err := codec.DecodeExt(req, &h)
 		if err == nil {
 			err = f(&x, &h)
 		}
@@ -58,7 +59,7 @@ func Timed[H any](times [2]*stats.Histogram, f func(x *Exchange, h *H) error) Pr
 
 // Body makes v the body of the answer.
 func (x *Exchange) Body(v any) error {
-	x.Resp.Body = protocol.EncodeBody(v)
+	x.Resp.Body = codec.EncodeBody(v)
 	if n := len(x.Resp.Body); n > MaxBodyBytes {
 		return reject.Errorf(protocol.ResponseSystemError,
 			"the response has %d bytes, a frame has room for %d: ask for less", n, MaxBodyBytes)
@@ -68,12 +69,12 @@ func (x *Exchange) Body(v any) error {
 
 // Ext makes the members of h the ext fields of the answer.
 func (x *Exchange) Ext(h any) error {
-	protocol.EncodeExt(x.Resp, h)
+	codec.EncodeExt(x.Resp, h)
 	return nil
 }
 
 // MaxBodyBytes leaves room for a header in the largest frame.
-const MaxBodyBytes = protocol.MaxFrameBytes - 64<<10
+const MaxBodyBytes = codec.MaxFrameBytes - 64<<10
 
 // Table answers with an encoded table as the body and ext as the header.
 func (x *Exchange) Table(body []byte, ext any) error {

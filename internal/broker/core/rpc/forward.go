@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -12,25 +13,25 @@ import (
 // Forward is a request that a node which does not lead may pass to the leader.
 type Forward struct {
 	From    *remoting.Conn // of the client
-	Req     *protocol.Command
+	Req     *codec.Command
 	Timeout time.Duration // for the leader's response; 0: LeaderWait
 	// Cancel returns the request that ends the wait of this one at the leader, where it has the given opaque. It is sent
 	// when nobody would get the response. nil: the request is served even if its client goes, as an acknowledgement must be.
-	Cancel func(opaque int32) *protocol.Command
+	Cancel func(opaque int32) *codec.Command
 }
 
 // UserOf returns the user whose quotas apply to a request of this connection. Only a node may name another than its own.
-func (cs *Conn) UserOf(req *protocol.Command) string {
+func (cs *Conn) UserOf(req *codec.Command) string {
 	sender := cs.Sender()
 	if sender.Node {
-		return req.GetString(protocol.ExtForwardedUser)
+		return req.GetString(codec.ExtForwardedUser)
 	}
 	return sender.User
 }
 
 // AskLeader passes a request to the leader of the group and returns the answer. It may block. It returns nil if this
 // node must answer itself: it leads, does not forward, or has no leader.
-func (mux *Mux) AskLeader(f Forward) *protocol.Command {
+func (mux *Mux) AskLeader(f Forward) *codec.Command {
 	if !mux.lead.Forwards() {
 		return nil
 	}
@@ -40,7 +41,7 @@ func (mux *Mux) AskLeader(f Forward) *protocol.Command {
 
 // relay passes a request to the leader, and reports whether it is settled. A one-way request has no response, and neither
 // has one that was cancelled.
-func (mux *Mux) relay(f Forward) (_ *protocol.Command, ok bool) {
+func (mux *Mux) relay(f Forward) (_ *codec.Command, ok bool) {
 	leader := mux.lead.Role().OtherLeader()
 	// A request makes one hop, and another if the lead has moved while it was on its way.
 	if leader == "" || mux.lead.Leads() || f.Req.GetString(ExtRelayed) != "" && !mux.lead.Yielded() {
@@ -51,9 +52,9 @@ func (mux *Mux) relay(f Forward) (_ *protocol.Command, ok bool) {
 
 	// This node signs the request, so the leader takes its word for the user: what the client has put there must go.
 	again := f.Req.Clone()
-	again.Remove(protocol.ExtForwardedUser)
+	again.Remove(codec.ExtForwardedUser)
 	if user := StateOf(f.From).UserOf(f.Req); user != "" {
-		again.Add(protocol.ExtForwardedUser, user)
+		again.Add(codec.ExtForwardedUser, user)
 	}
 	again.Remove(ExtRelayed)
 	again.Add(ExtRelayed, "true")
@@ -70,7 +71,7 @@ func (mux *Mux) relay(f Forward) (_ *protocol.Command, ok bool) {
 
 // relayForWaiting is relay for as long as the client is there. All clients share the connection to the leader, which therefore
 // cannot see that one of them has gone.
-func (mux *Mux) relayForWaiting(ctx context.Context, leader string, req *protocol.Command, f Forward) (_ *protocol.Command, ok bool) {
+func (mux *Mux) relayForWaiting(ctx context.Context, leader string, req *codec.Command, f Forward) (_ *codec.Command, ok bool) {
 	link, err := mux.Leader.Conn(ctx, leader)
 	if gone := isClosed(f.From); err != nil || gone {
 		return nil, gone
@@ -105,8 +106,8 @@ func isClosed(c *remoting.Conn) bool {
 // AwaitLeader serves a request that Apache's clients do not repeat. It calls here on the leader, and passes the request on
 // elsewhere. While the lead moves it waits. Without a leader here has to reject it.
 // The request must be safe to serve twice.
-func (mux *Mux) AwaitLeader(f Forward, here func() *protocol.Command) *protocol.Command {
-	var resp *protocol.Command
+func (mux *Mux) AwaitLeader(f Forward, here func() *codec.Command) *codec.Command {
+	var resp *codec.Command
 	served := false
 	began := time.Now()
 	mux.lead.Await(mux.Tasks.Context(), func() bool {
@@ -127,7 +128,7 @@ func (mux *Mux) AwaitLeader(f Forward, here func() *protocol.Command) *protocol.
 }
 
 // lostLead reports whether a response is due to a hand-over that began while the request was served.
-func (mux *Mux) lostLead(resp *protocol.Command) bool {
+func (mux *Mux) lostLead(resp *codec.Command) bool {
 	if resp == nil {
 		return false
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"rmq/internal/broker/core/reject"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -15,7 +16,7 @@ const LeaderWait = 2 * time.Second
 
 // Leading wraps a processor that only a leader may run, because it changes tables that other nodes follow.
 func (mux *Mux) Leading(f Processor) Processor {
-	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+	return func(c *remoting.Conn, req *codec.Command) *codec.Command {
 		if !mux.lead.Leads() {
 			no := mux.lead.NotLeading()
 			no.Remark = "Can't modify topic or subscription group from slave broker, " +
@@ -45,12 +46,12 @@ const leaderChangeWait = 3 * time.Second
 // Relayed is like leading, for requests that tools send to every node of a name: a follower passes them to the leader.
 func (mux *Mux) Relayed(f Processor) Processor {
 	here := mux.Leading(f)
-	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+	return func(c *remoting.Conn, req *codec.Command) *codec.Command {
 		st := mux.lead.Role()
 		hasLeader := st.IsFollower() && st.LeaderAddr != ""
 		alreadyRelayed := req.GetString(ExtRelayed) != ""
 		if req.GetString(extAnonymous) != "" && mux.Conf().Authentication {
-			return protocol.NewResponse(req, protocol.ResponseNoPermission,
+			return codec.NewResponse(req, protocol.ResponseNoPermission,
 				"access denied: the leader requires users, and this replica does not yet: send the request to the leader")
 		}
 		if mux.lead.Leads() || !hasLeader || alreadyRelayed {
@@ -69,27 +70,27 @@ func (mux *Mux) Relayed(f Processor) Processor {
 			return here(c, req)
 		}
 		if resp.Code == int32(protocol.ResponseNoPermission) && mux.Conf().NodeCredentials == "" {
-			return protocol.NewResponse(req, protocol.ResponseNoPermission, fmt.Sprintf(
+			return codec.NewResponse(req, protocol.ResponseNoPermission, fmt.Sprintf(
 				"the master takes no changes from a slave without innerClientAuthenticationCredentials: "+
 					"make the change there (-b %s), its slaves copy it", st.LeaderAddr))
 		}
-		return protocol.NewResponse(req, protocol.ResponseCode(resp.Code), string(resp.Remark))
+		return codec.NewResponse(req, protocol.ResponseCode(resp.Code), string(resp.Remark))
 	}
 }
 
 // Awaiting returns a processor that runs f through [Mux.AwaitLeader].
 func (mux *Mux) Awaiting(f Processor) Processor {
-	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+	return func(c *remoting.Conn, req *codec.Command) *codec.Command {
 		if !mux.lead.Leads() && !mux.lead.Forwards() && req.GetString(ExtRelayed) == "" {
 			return f(c, req)
 		}
-		return mux.AwaitLeader(Forward{From: c, Req: req}, func() *protocol.Command { return f(c, req) })
+		return mux.AwaitLeader(Forward{From: c, Req: req}, func() *codec.Command { return f(c, req) })
 	}
 }
 
 // ByLeader returns a processor that answers with the leader's answer, and falls back to f.
 func (mux *Mux) ByLeader(f Processor) Processor {
-	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+	return func(c *remoting.Conn, req *codec.Command) *codec.Command {
 		if resp := mux.AskLeader(Forward{From: c, Req: req}); resp != nil {
 			return resp
 		}
@@ -100,7 +101,7 @@ func (mux *Mux) ByLeader(f Processor) Processor {
 // Once wraps a processor for a request that tools send to every broker in a route, merging the answers. A follower that
 // is in the route under a name of its own answers by calling nothing; otherwise every result would appear three times.
 func (mux *Mux) Once(f Processor, nothing func(x *Exchange) error) Processor {
-	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+	return func(c *remoting.Conn, req *codec.Command) *codec.Command {
 		if mux.lead.InRoutes.Load() && mux.lead.Follows() {
 			empty := Handle(func(x *Exchange, _ *NoHeader) error {
 				return nothing(x)

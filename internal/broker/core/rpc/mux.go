@@ -12,6 +12,7 @@ import (
 	"rmq/internal/broker/core/msgstore"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -37,8 +38,8 @@ type Mux struct {
 func New(e *env.Env, l *lead.Lead, store *msgstore.Store) *Mux {
 	mux := &Mux{Env: e, lead: l, store: store, born: time.Now()}
 	mux.tick(mux.born)
-	mux.Register(protocol.RequestForwardFor, familyReader, acl.Anyone, mux.forwardFor)
-	mux.Register(protocol.RequestGetPermit, familyReader, acl.User, permit)
+	mux.Register(codec.RequestForwardFor, familyReader, acl.Anyone, mux.forwardFor)
+	mux.Register(codec.RequestGetPermit, familyReader, acl.User, permit)
 	return mux
 }
 
@@ -52,10 +53,10 @@ const (
 type Route struct {
 	Family Family
 	// Hot runs on the reader and sends the answer itself.
-	Hot     func(cs *Conn, req *protocol.Command)
+	Hot     func(cs *Conn, req *codec.Command)
 	Process Processor
 	// now tries to answer on the reader. If it returns false, process serves the request.
-	now     func(c *remoting.Conn, req *protocol.Command) bool
+	now     func(c *remoting.Conn, req *codec.Command) bool
 	Refusal *reject.Error
 	byPos   bool // the field "offset" of the request is a position of the log, which may be in the bucket
 	slowly  bool // not served on the fast port
@@ -63,8 +64,8 @@ type Route struct {
 	latency rpcLatency
 
 	// The hooks of the interceptors, in the order in which they run.
-	before []func(c *remoting.Conn, req *protocol.Command) *protocol.Command
-	after  []func(c *remoting.Conn, req, resp *protocol.Command)
+	before []func(c *remoting.Conn, req *codec.Command) *codec.Command
+	after  []func(c *remoting.Conn, req, resp *codec.Command)
 }
 
 // commonCodes is the number of request codes that routes finds by index rather than in a map.
@@ -85,7 +86,7 @@ func (t *routes) Find(code int32) *Route {
 }
 
 // set adds the route of a code. It panics if the code already has one, or if r names no right.
-func (t *routes) set(code protocol.RequestCode, r *Route) {
+func (t *routes) set(code codec.RequestCode, r *Route) {
 	if t.Find(int32(code)) != nil {
 		panic(fmt.Sprintf("BUG: request %s has two processors", code))
 	}
@@ -105,11 +106,11 @@ func (t *routes) set(code protocol.RequestCode, r *Route) {
 
 // Processor answers one request of a family that may block. It runs on an executor and owns req. It returns nil for no
 // answer, or none yet.
-type Processor func(c *remoting.Conn, req *protocol.Command) *protocol.Command
+type Processor func(c *remoting.Conn, req *codec.Command) *codec.Command
 
 // Register routes the requests of a code to p, which runs on the executor of family f. With familyReader it runs on
 // the reader of the connection and must not block.
-func (mux *Mux) Register(code protocol.RequestCode, f Family, right acl.Right, p Processor) {
+func (mux *Mux) Register(code codec.RequestCode, f Family, right acl.Right, p Processor) {
 	mux.Routes.set(code, &Route{
 		Family:  f,
 		Right:   right,
@@ -118,23 +119,23 @@ func (mux *Mux) Register(code protocol.RequestCode, f Family, right acl.Right, p
 }
 
 // Family returns register for one family.
-func (mux *Mux) Family(f Family) func(code protocol.RequestCode, right acl.Right, p Processor) {
-	return func(code protocol.RequestCode, right acl.Right, p Processor) {
+func (mux *Mux) Family(f Family) func(code codec.RequestCode, right acl.Right, p Processor) {
+	return func(code codec.RequestCode, right acl.Right, p Processor) {
 		mux.Register(code, f, right, p)
 	}
 }
 
 // Shortcut lets now try to answer the requests of a registered code on the reader, see [Route].
-func (mux *Mux) Shortcut(code protocol.RequestCode, now func(c *remoting.Conn, req *protocol.Command) bool) {
+func (mux *Mux) Shortcut(code codec.RequestCode, now func(c *remoting.Conn, req *codec.Command) bool) {
 	mux.Routes.Find(int32(code)).now = now
 }
 
 // RegisterHot routes the requests of a code to f, which runs on the reader.
 func (mux *Mux) RegisterHot(
-	code protocol.RequestCode,
+	code codec.RequestCode,
 	fam Family,
 	right acl.Right,
-	f func(cs *Conn, req *protocol.Command),
+	f func(cs *Conn, req *codec.Command),
 ) {
 	isPull := fam == FamilyPull || fam == FamilyLitePull
 	mux.Routes.set(code, &Route{
@@ -146,19 +147,19 @@ func (mux *Mux) RegisterHot(
 }
 
 // RefuseCode refuses the requests of a code that is known but not supported.
-func (mux *Mux) RefuseCode(code protocol.RequestCode, why string) {
+func (mux *Mux) RefuseCode(code codec.RequestCode, why string) {
 	no := reject.New(protocol.ResponseRequestCodeNotSupported, why)
 	mux.Routes.set(code, &Route{Right: acl.Anyone, Refusal: no})
 }
 
 // ReadsAtOffset declares that a registered request reads the message at the position in its field "offset".
-func (mux *Mux) ReadsAtOffset(code protocol.RequestCode) {
+func (mux *Mux) ReadsAtOffset(code codec.RequestCode) {
 	mux.Routes.Find(int32(code)).byPos = true
 }
 
 // Intercept attaches an interceptor to the routes that it selects. Interceptors run in the order of these calls.
 func (mux *Mux) Intercept(i Interceptor) {
-	mux.Routes.Each(func(code protocol.RequestCode, r *Route) {
+	mux.Routes.Each(func(code codec.RequestCode, r *Route) {
 		if !i.Codes(code) {
 			return
 		}
@@ -177,16 +178,16 @@ func NotSupported(code int32) string {
 }
 
 // Reply answers with a code and a remark.
-func Reply(c *remoting.Conn, req *protocol.Command, r *reject.Error) {
+func Reply(c *remoting.Conn, req *codec.Command, r *reject.Error) {
 	c.Reply(req, r.Answer(req))
 }
 
 // run serves one request that arrived at began. audit, if not nil, logs the answer.
 func (r *Route) run(
 	c *remoting.Conn,
-	req *protocol.Command,
+	req *codec.Command,
 	began time.Time,
-	audit func(resp *protocol.Command),
+	audit func(resp *codec.Command),
 ) {
 	resp := r.Process(c, req)
 	if resp != nil {
@@ -207,9 +208,9 @@ func (r *Route) run(
 type requestJob struct {
 	route *Route
 	conn  *remoting.Conn
-	req   *protocol.Command
+	req   *codec.Command
 	began time.Time
-	audit func(resp *protocol.Command)
+	audit func(resp *codec.Command)
 
 	reads *msgstore.Store // set if the response may have messages from the disk
 	cost  int64           // in Conn.queued
@@ -233,7 +234,7 @@ func (cs *Conn) Enqueue(bytes int64) *reject.Error {
 func (cs *Conn) Dequeue(bytes int64) { cs.queued.Release(bytes) }
 
 // queuedCost returns the memory of a request in a queue.
-func queuedCost(req *protocol.Command) int64 {
+func queuedCost(req *codec.Command) int64 {
 	const job, field = 256, 48
 	cost := job + len(req.Body) + len(req.Remark)
 	for _, f := range req.Ext {
@@ -260,19 +261,19 @@ func (j *requestJob) Refuse(cause string) {
 	StateOf(j.conn).Dequeue(j.cost)
 	Reply(j.conn, j.req, reject.New(protocol.ResponseSystemBusy, cause))
 }
-func (t *routes) Each(f func(code protocol.RequestCode, r *Route)) {
+func (t *routes) Each(f func(code codec.RequestCode, r *Route)) {
 	for code, r := range t.common {
 		if r != nil {
-			f(protocol.RequestCode(code), r)
+			f(codec.RequestCode(code), r)
 		}
 	}
 	for code, r := range t.others {
-		f(protocol.RequestCode(code), r)
+		f(codec.RequestCode(code), r)
 	}
 }
 
 // RouteOf returns the route of a request. If the request is not served here, it answers and returns nil.
-func (mux *Mux) RouteOf(cs *Conn, req *protocol.Command) *Route {
+func (mux *Mux) RouteOf(cs *Conn, req *codec.Command) *Route {
 	c := cs.Wire
 	r := mux.Routes.Find(req.Code)
 	switch {
@@ -290,7 +291,7 @@ func (mux *Mux) RouteOf(cs *Conn, req *protocol.Command) *Route {
 }
 
 // Dispatch serves a request that has passed access control. Called on the reader of the connection.
-func (mux *Mux) Dispatch(cs *Conn, r *Route, req *protocol.Command) {
+func (mux *Mux) Dispatch(cs *Conn, r *Route, req *codec.Command) {
 	mux.noteUse(cs, r, req)
 	c := cs.Wire
 	for _, before := range r.before {
@@ -319,7 +320,7 @@ func (mux *Mux) Dispatch(cs *Conn, r *Route, req *protocol.Command) {
 			Reply(c, req, no)
 			return
 		}
-		var audit func(*protocol.Command)
+		var audit func(*codec.Command)
 		if r.Family == FamilyAdmin {
 			audit = cs.User.Audit(mux.Log, &r.Right, c.RemoteAddr(), req)
 		}

@@ -7,6 +7,7 @@ import (
 
 	"rmq/internal/broker/core/metrics"
 	"rmq/internal/broker/core/stats"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -99,7 +100,7 @@ func (mux *Mux) collectRequests(m metrics.Scrape) {
 	// The routes keep only the durations of processors, and no processor answers sends and pulls.
 	show(mux.Stats.SendTook, "send_message", "success")
 	show(mux.Stats.PullTook, "pull_message", "success")
-	mux.Routes.Each(func(code protocol.RequestCode, r *Route) {
+	mux.Routes.Each(func(code codec.RequestCode, r *Route) {
 		r.latency.each(func(resp protocol.ResponseCode, h *stats.Histogram) {
 			request := strings.ToLower(code.String())
 			response := strings.ToLower(resp.String())

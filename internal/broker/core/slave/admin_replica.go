@@ -12,6 +12,7 @@ import (
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/server/health"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -39,7 +40,7 @@ func (svc *Service) raftGroup() (replication.Group, error) {
 }
 
 // transferLeader answers TRANSFER_LEADER.
-func (svc *Service) transferLeader(_ *rpc.Exchange, h *protocol.TransferLeaderHeader) error {
+func (svc *Service) transferLeader(_ *rpc.Exchange, h *codec.TransferLeaderHeader) error {
 	ctx, cancel := context.WithTimeout(context.Background(), changeWait)
 	defer cancel()
 	if svc.lead.Mode().HasSlaves() && svc.lead.Can.Switcher != nil {
@@ -62,7 +63,7 @@ func (svc *Service) drains(ctx context.Context, id string) bool {
 	for _, p := range svc.lead.Peers() {
 		name, _, _ := strings.Cut(p.ID, "#") // the rest is its incarnation
 		if (p.ID == id || name == id) && p.Client != "" {
-			resp, err := svc.Peers.Call(ctx, p.Client, protocol.NewRequest(protocol.RequestGetHealth))
+			resp, err := svc.Peers.Call(ctx, p.Client, codec.NewRequest(codec.RequestGetHealth))
 			var report health.Report
 			return err == nil && json.Unmarshal(resp.Body, &report) == nil &&
 				slices.ContainsFunc(report.Conditions, func(c health.Condition) bool { return c.Kind == health.NotServing })
@@ -72,7 +73,7 @@ func (svc *Service) drains(ctx context.Context, id string) bool {
 }
 
 // changeMember answers CHANGE_MEMBER.
-func (svc *Service) changeMember(_ *rpc.Exchange, h *protocol.ChangeMemberHeader) error {
+func (svc *Service) changeMember(_ *rpc.Exchange, h *codec.ChangeMemberHeader) error {
 	g, err := svc.raftGroup()
 	if err != nil {
 		return err
@@ -98,7 +99,7 @@ func (svc *Service) changeMember(_ *rpc.Exchange, h *protocol.ChangeMemberHeader
 // while this node was away.
 func (svc *Service) mergeOffsets(x *rpc.Exchange, _ *rpc.NoHeader) error {
 	var body clients.MergeOffsetsBody
-	if err := protocol.DecodeBody(x.Req.Body, &body); err != nil {
+	if err := codec.DecodeBody(x.Req.Body, &body); err != nil {
 		return err
 	}
 	if n := svc.clients.Offsets.Merge(body.Offsets); n > 0 {

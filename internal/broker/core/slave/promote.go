@@ -11,6 +11,7 @@ import (
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/replica/ha"
 	"rmq/internal/server/witness"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -19,7 +20,7 @@ import (
 const maxPromoteWait = time.Minute
 
 // promote answers PROMOTE_REPLICA.
-func (svc *Service) promote(x *rpc.Exchange, h *protocol.PromoteHeader) error {
+func (svc *Service) promote(x *rpc.Exchange, h *codec.PromoteHeader) error {
 	if svc.lead.Can.Promoter == nil && !svc.lead.Mode().FailsOver() {
 		return svc.notInMode("promotion")
 	}

@@ -15,7 +15,7 @@ import (
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/broker/core/tables"
 	"rmq/internal/wire/acl"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Service is the part of replication above the log: a slave finds its master and copies the metadata of an older
@@ -50,10 +50,10 @@ func New(
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
 	admin := m.Family(rpc.FamilyAdmin)
-	admin(protocol.RequestPromoteReplica, acl.Cluster(acl.Update), rpc.Handle(svc.promote))
-	admin(protocol.RequestTransferLeader, acl.Cluster(acl.Update), rpc.Handle(svc.transferLeader))
-	admin(protocol.RequestChangeMember, acl.Cluster(acl.Update), rpc.Handle(svc.changeMember))
-	admin(protocol.RequestMergeOffsets, acl.Node, m.Leading(rpc.Handle(svc.mergeOffsets)))
+	admin(codec.RequestPromoteReplica, acl.Cluster(acl.Update), rpc.Handle(svc.promote))
+	admin(codec.RequestTransferLeader, acl.Cluster(acl.Update), rpc.Handle(svc.transferLeader))
+	admin(codec.RequestChangeMember, acl.Cluster(acl.Update), rpc.Handle(svc.changeMember))
+	admin(codec.RequestMergeOffsets, acl.Node, m.Leading(rpc.Handle(svc.mergeOffsets)))
 }
 
 // Load implements [feature.Feature].
@@ -97,13 +97,13 @@ func (svc *Service) lookForMaster(ctx context.Context) error {
 // The client address comes from the master itself. Apache's master does not send one, so the newest answer counts: such
 // a master may come back at another address. Slaves register every registerPeriod, and more often while they cannot get
 // the tables.
-func (svc *Service) hearMaster(resp *protocol.Command) {
+func (svc *Service) hearMaster(resp *codec.Command) {
 	p := svc.lead.Can.Promoter
 	if svc.lead.Leads() {
 		return
 	}
-	var h protocol.RegisterBrokerResponse
-	if err := protocol.DecodeExt(resp, &h); err != nil {
+	var h codec.RegisterBrokerResponse
+	if err := codec.DecodeExt(resp, &h); err != nil {
 		return
 	}
 	if h.HAServerAddr == "" || h.MasterAddr == svc.Conf().ClientAddr() {

@@ -14,6 +14,7 @@ import (
 	"rmq/internal/broker/core/metadata"
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/tables"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
@@ -29,32 +30,32 @@ const (
 var SlaveTables = []slaveTable{
 	{
 		name: metadata.TopicsName,
-		Code: protocol.RequestGetAllTopicConfig,
+		Code: codec.RequestGetAllTopicConfig,
 		from: "topicSeq",
 		most: "maxTopicNum",
 		size: "totalTopicNum",
 	},
 	{
 		name: metadata.GroupsName,
-		Code: protocol.RequestGetAllSubscriptionGroupConfig,
+		Code: codec.RequestGetAllSubscriptionGroupConfig,
 		from: "groupSeq",
 		most: "maxGroupNum",
 		size: "totalGroupNum",
 	},
-	{name: clients.OffsetsName, Code: protocol.RequestGetAllConsumerOffset},
-	{name: names.DelayOffsetName, Code: protocol.RequestGetAllDelayOffset},
+	{name: clients.OffsetsName, Code: codec.RequestGetAllConsumerOffset},
+	{name: names.DelayOffsetName, Code: codec.RequestGetAllDelayOffset},
 	{
 		name: names.TimerName,
-		Code: protocol.RequestGetTimerCheckPoint,
+		Code: codec.RequestGetTimerCheckPoint,
 		form: names.FormState,
 	},
-	{name: names.ModesName, Code: protocol.RequestGetAllMessageRequestMode},
+	{name: names.ModesName, Code: codec.RequestGetAllMessageRequestMode},
 }
 
 // slaveTable describes the request for one table.
 type slaveTable struct {
 	name string
-	Code protocol.RequestCode
+	Code codec.RequestCode
 
 	// Header fields for reading the table in parts. They are empty if it only comes whole.
 	from string // first entry of a part
@@ -69,7 +70,7 @@ const entriesAtOnce = 20_000
 
 // ask reads the table from a master, in parts if it is larger than a frame.
 func (t *slaveTable) ask(ctx context.Context, conn *remoting.Conn) ([]byte, error) {
-	req := protocol.NewRequest(t.Code)
+	req := codec.NewRequest(t.Code)
 	if t.form != "" {
 		req.Add(names.ExtForm, t.form)
 	}
@@ -88,7 +89,7 @@ func (t *slaveTable) ask(ctx context.Context, conn *remoting.Conn) ([]byte, erro
 	refused := resp.Err()
 	var parts [][]byte
 	for from := 0; ; from += entriesAtOnce {
-		req := protocol.NewRequest(t.Code)
+		req := codec.NewRequest(t.Code)
 		req.Add(t.from, strconv.Itoa(from))
 		req.Add(t.most, strconv.Itoa(entriesAtOnce))
 		if resp, err = conn.Call(ctx, req); err != nil {
@@ -200,7 +201,7 @@ func (svc *Service) GuessMaster(ctx context.Context) {
 
 // configOf returns the keys of the broker at the other end of conn, or none if it does not respond.
 func configOf(ctx context.Context, conn *remoting.Conn) map[string]string {
-	resp, err := conn.Call(ctx, protocol.NewRequest(protocol.RequestGetBrokerConfig))
+	resp, err := conn.Call(ctx, codec.NewRequest(codec.RequestGetBrokerConfig))
 	if err != nil || resp.Err() != nil {
 		return nil
 	}
@@ -247,7 +248,7 @@ func (svc *Service) takeTables(ctx context.Context, master string, seen map[stri
 }
 
 // AsksForTable reports whether req is one with which a slave requests a table.
-func AsksForTable(req *protocol.Command) bool {
+func AsksForTable(req *codec.Command) bool {
 	return slices.ContainsFunc(SlaveTables, func(t slaveTable) bool {
 		return int32(t.Code) == req.Code
 	})

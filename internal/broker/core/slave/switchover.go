@@ -12,6 +12,7 @@ import (
 	"rmq/internal/base/run"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/server/health"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -70,7 +71,7 @@ func (svc *Service) successor(ctx context.Context, peers []replication.Peer, nam
 
 // couldLead returns why the broker at addr would serve no clients as the master, or nil.
 func (svc *Service) couldLead(ctx context.Context, addr string) error {
-	resp, err := svc.Peers.Call(ctx, addr, protocol.NewRequest(protocol.RequestGetHealth))
+	resp, err := svc.Peers.Call(ctx, addr, codec.NewRequest(codec.RequestGetHealth))
 	if err != nil {
 		return fmt.Errorf("it does not respond: %w: check its process and its listenPort", err)
 	}

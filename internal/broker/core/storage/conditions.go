@@ -5,7 +5,7 @@ import (
 
 	"rmq/internal/broker/core/msgstore"
 	"rmq/internal/server/health"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 const (
@@ -34,7 +34,7 @@ func (svc *Service) Conditions() (all []health.Condition) {
 }
 
 // scrubAge returns the time since the last complete cycle began, or without one since the broker started.
-func (svc *Service) scrubAge(st *protocol.ScrubStatus) time.Duration {
+func (svc *Service) scrubAge(st *codec.ScrubStatus) time.Duration {
 	since := svc.Stats.Boot
 	if st.Last.Began > 0 {
 		since = time.UnixMilli(st.Last.Began)

@@ -22,6 +22,7 @@ import (
 	"rmq/internal/replica/ha"
 	"rmq/internal/replica/raftlog"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -366,7 +367,7 @@ const RestoringDir = "restoring"
 
 // lookupAt is ha.Options.Lookup: it reads a record by position from a broker that cannot send bytes of its log.
 func (svc *Service) lookupAt(ctx context.Context, addr string, pos int64) ([]byte, error) {
-	req := protocol.NewRequest(protocol.RequestViewMessageByID)
+	req := codec.NewRequest(codec.RequestViewMessageByID)
 	req.AddInt("offset", pos)
 	resp, err := svc.Peers.Call(ctx, addr, req)
 	switch {

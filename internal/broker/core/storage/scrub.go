@@ -12,7 +12,7 @@ import (
 	"rmq/internal/broker/core/metrics"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/disk/evidence"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // scrubOwn verifies the files of the broker and of replication, for the store's scrubber.
@@ -37,7 +37,7 @@ func (svc *Service) scrubOwn(context.Context) (repaired int, err error) {
 }
 
 // scrub answers SCRUB.
-func (svc *Service) scrub(_ *rpc.Exchange, h *protocol.ScrubHeader) error {
+func (svc *Service) scrub(_ *rpc.Exchange, h *codec.ScrubHeader) error {
 	return svc.store.Scrub(h.AcceptLoss)
 }
 
@@ -53,13 +53,13 @@ func (svc *Service) WaitsAtCorruption() string {
 }
 
 // scrubStatus describes the scrubber and the corruption so far.
-func (svc *Service) scrubStatus() (st protocol.ScrubStatus, read int64) {
+func (svc *Service) scrubStatus() (st codec.ScrubStatus, read int64) {
 	scrub, stats := svc.store.ScrubStatus(), svc.store.Stats()
-	cycle := func(c engine.ScrubCycle) protocol.ScrubCycle {
+	cycle := func(c engine.ScrubCycle) codec.ScrubCycle {
 		if c.Began.IsZero() {
-			return protocol.ScrubCycle{}
+			return codec.ScrubCycle{}
 		}
-		out := protocol.ScrubCycle{
+		out := codec.ScrubCycle{
 			Began:      c.Began.UnixMilli(),
 			Percent:    100,
 			Bytes:      c.Bytes,
@@ -75,7 +75,7 @@ func (svc *Service) scrubStatus() (st protocol.ScrubStatus, read int64) {
 		}
 		return out
 	}
-	return protocol.ScrubStatus{
+	return codec.ScrubStatus{
 		Cycles:         scrub.Cycles,
 		Current:        cycle(scrub.Current),
 		Last:           cycle(scrub.Last),
@@ -90,7 +90,7 @@ func (svc *Service) scrubStatus() (st protocol.ScrubStatus, read int64) {
 func (svc *Service) Describe(t map[string]string) {
 	st, _ := svc.scrubStatus()
 	text, _ := json.Marshal(st) // it has only numbers and strings
-	t[protocol.ScrubKey] = string(text)
+	t[codec.ScrubKey] = string(text)
 }
 
 // Corruption and the scrubber.

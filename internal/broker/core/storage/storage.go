@@ -23,7 +23,7 @@ import (
 	"rmq/internal/server/witness"
 	"rmq/internal/storeevents"
 	"rmq/internal/wire/acl"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 	"rmq/replication"
 )
 
@@ -92,7 +92,7 @@ func New(
 
 // Routes implements [feature.Feature].
 func (svc *Service) Routes(m *rpc.Mux) {
-	m.Register(protocol.RequestScrub, rpc.FamilyAdmin, acl.Cluster(acl.Update), rpc.Handle(svc.scrub))
+	m.Register(codec.RequestScrub, rpc.FamilyAdmin, acl.Cluster(acl.Update), rpc.Handle(svc.scrub))
 }
 
 // OpenStore opens the storage under the memory limit.
@@ -126,7 +126,7 @@ func (svc *Service) OpenStore(ctx context.Context) (err error) {
 
 	// maxMessageSize limits only what producers send, see prepareSend. Stored messages are delivered and retried even
 	// if the limit has been lowered since. The records of a batch are larger than the batch.
-	o.MaxMessageBytes = max(o.MaxMessageBytes, protocol.MaxFrameBytes, int(o.MaxPending))
+	o.MaxMessageBytes = max(o.MaxMessageBytes, codec.MaxFrameBytes, int(o.MaxPending))
 
 	// A predecessor that was just killed may still have the directory locked or a port open.
 	var store msgstore.Backend

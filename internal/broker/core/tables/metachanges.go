@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"rmq/internal/base/vfs"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -146,7 +147,7 @@ func appendChange(dst []byte, v protocol.DataVersion, table, name string, text [
 		text = []byte("null")
 	}
 	dst = append(dst, `{"`+dataVersionField+`":`...)
-	dst = protocol.AppendBody(dst, v)
+	dst = codec.AppendBody(dst, v)
 	dst = append(dst, `,"`...)
 	dst = append(dst, table...)
 	dst = append(dst, `":{`...)

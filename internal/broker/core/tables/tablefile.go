@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 
 	"rmq/internal/broker/core/names"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -18,7 +19,7 @@ type TableFile struct {
 func NewTableFile(v protocol.DataVersion, table string, sizeHint int) *TableFile {
 	f := &TableFile{Bytes: make([]byte, 0, sizeHint+256)}
 	f.Bytes = append(f.Bytes, "{\n\t\"dataVersion\":"...)
-	f.Bytes = append(f.Bytes, protocol.EncodeBody(v)...)
+	f.Bytes = append(f.Bytes, codec.EncodeBody(v)...)
 	f.Table(table)
 	return f
 }

@@ -9,7 +9,7 @@ import (
 	"regexp"
 
 	"rmq/internal/broker/core/tablelog"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Origin is the last member of each document that this broker writes. It identifies the record after which the document
@@ -107,5 +107,5 @@ func ReadTableFile(name string, doc []byte) (text []byte, from *Origin, err erro
 		// DecodeBody would accept zeros after a document, but neither a broker nor an editor writes them.
 		return nil, nil, errors.New("it contains zero bytes")
 	}
-	return text, nil, protocol.DecodeBody(text, &struct{}{})
+	return text, nil, codec.DecodeBody(text, &struct{}{})
 }

@@ -13,7 +13,7 @@ import (
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/broker/core/stats"
 	"rmq/internal/wire/acl"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Service answers the requests of tools about topics, consumer groups, clients, users and messages
@@ -66,9 +66,9 @@ func New(
 func (svc *Service) Routes(m *rpc.Mux) {
 	query := m.Family(rpc.FamilyQuery)
 	maySearch := acl.Topic("topic", acl.Sub|acl.Get)
-	query(protocol.RequestQueryMessage, maySearch, m.Once(m.Current(rpc.Handle(svc.queryMessage)), noMessage))
-	query(protocol.RequestViewMessageByID, acl.TopicIfNamed("topic", acl.Sub|acl.Get), rpc.Handle(svc.viewMessage))
-	m.ReadsAtOffset(protocol.RequestViewMessageByID)
+	query(codec.RequestQueryMessage, maySearch, m.Once(m.Current(rpc.Handle(svc.queryMessage)), noMessage))
+	query(codec.RequestViewMessageByID, acl.TopicIfNamed("topic", acl.Sub|acl.Get), rpc.Handle(svc.viewMessage))
+	m.ReadsAtOffset(codec.RequestViewMessageByID)
 
 	svc.topicRoutes(m)
 	svc.groupRoutes(m)
@@ -85,21 +85,21 @@ func (svc *Service) topicRoutes(m *rpc.Mux) {
 		mayReadQueue = acl.Every(mayGet, acl.GroupIfNamed("consumerGroup", acl.Get))
 	)
 	admin := m.Family(rpc.FamilyAdmin)
-	admin(protocol.RequestUpdateAndCreateTopic, mayCreate, m.Leading(rpc.Timed(svc.topicTimes, svc.updateTopic)))
-	admin(protocol.RequestUpdateAndCreateTopicList, acl.CreateTopics, m.Leading(rpc.Timed(svc.topicTimes, svc.updateTopicList)))
-	admin(protocol.RequestDeleteTopicInBroker, acl.Topic("topic", acl.Delete), m.Relayed(rpc.Handle(svc.deleteTopic)))
-	admin(protocol.RequestDeleteTopicList, acl.DeleteTopics, m.Relayed(rpc.Handle(svc.deleteTopicList)))
-	admin(protocol.RequestGetPendingMessages, mayCount, rpc.Handle(svc.pendingMessages))
-	admin(protocol.RequestGetAllTopicConfig, mayList, rpc.Handle(svc.allTopics))
-	admin(protocol.RequestGetTopicConfig, mayReadTopic, rpc.Handle(svc.topicConfig))
-	admin(protocol.RequestGetTopicStatsInfo, mayGet, m.Current(rpc.Handle(svc.topicStats)))
-	admin(protocol.RequestGetSystemTopicListFromBroker, mayList, rpc.Handle(svc.systemTopics))
-	admin(protocol.RequestQueryTopicConsumeByWho, mayGet, rpc.Handle(svc.consumedByWho))
-	admin(protocol.RequestQueryConsumeTimeSpan, rpc.GroupAndTopic("group", acl.Get), m.Once(m.Current(rpc.Handle(svc.consumeTimeSpan)), noTimeSpan))
-	admin(protocol.RequestQueryConsumeQueue, mayReadQueue, m.Current(rpc.Handle(svc.queryConsumeQueue)))
-	admin(protocol.RequestCleanUnusedTopic, mayClean, m.Leading(rpc.Handle(svc.cleanUnusedTopics)))
-	admin(protocol.RequestCleanExpiredConsumeQueue, mayClean, rpc.Handle(svc.cleanExpiredQueues))
-	admin(protocol.RequestDeleteExpiredCommitLog, mayClean, rpc.Handle(svc.deleteExpired))
+	admin(codec.RequestUpdateAndCreateTopic, mayCreate, m.Leading(rpc.Timed(svc.topicTimes, svc.updateTopic)))
+	admin(codec.RequestUpdateAndCreateTopicList, acl.CreateTopics, m.Leading(rpc.Timed(svc.topicTimes, svc.updateTopicList)))
+	admin(codec.RequestDeleteTopicInBroker, acl.Topic("topic", acl.Delete), m.Relayed(rpc.Handle(svc.deleteTopic)))
+	admin(codec.RequestDeleteTopicList, acl.DeleteTopics, m.Relayed(rpc.Handle(svc.deleteTopicList)))
+	admin(codec.RequestGetPendingMessages, mayCount, rpc.Handle(svc.pendingMessages))
+	admin(codec.RequestGetAllTopicConfig, mayList, rpc.Handle(svc.allTopics))
+	admin(codec.RequestGetTopicConfig, mayReadTopic, rpc.Handle(svc.topicConfig))
+	admin(codec.RequestGetTopicStatsInfo, mayGet, m.Current(rpc.Handle(svc.topicStats)))
+	admin(codec.RequestGetSystemTopicListFromBroker, mayList, rpc.Handle(svc.systemTopics))
+	admin(codec.RequestQueryTopicConsumeByWho, mayGet, rpc.Handle(svc.consumedByWho))
+	admin(codec.RequestQueryConsumeTimeSpan, rpc.GroupAndTopic("group", acl.Get), m.Once(m.Current(rpc.Handle(svc.consumeTimeSpan)), noTimeSpan))
+	admin(codec.RequestQueryConsumeQueue, mayReadQueue, m.Current(rpc.Handle(svc.queryConsumeQueue)))
+	admin(codec.RequestCleanUnusedTopic, mayClean, m.Leading(rpc.Handle(svc.cleanUnusedTopics)))
+	admin(codec.RequestCleanExpiredConsumeQueue, mayClean, rpc.Handle(svc.cleanExpiredQueues))
+	admin(codec.RequestDeleteExpiredCommitLog, mayClean, rpc.Handle(svc.deleteExpired))
 }
 
 func (svc *Service) groupRoutes(m *rpc.Mux) {
@@ -110,30 +110,30 @@ func (svc *Service) groupRoutes(m *rpc.Mux) {
 	)
 	mayUpdate := rpc.GroupAndTopic("group", acl.Update)
 	admin := m.Family(rpc.FamilyAdmin)
-	admin(protocol.RequestUpdateAndCreateSubscriptionGroup, acl.CreateGroup, m.Leading(rpc.Timed(svc.groupTimes, svc.updateGroup)))
-	admin(protocol.RequestUpdateAndCreateSubscriptionGroupList, acl.CreateGroups, m.Leading(rpc.Timed(svc.groupTimes, svc.updateGroupList)))
-	admin(protocol.RequestGetAllSubscriptionGroupConfig, acl.Cluster(acl.Get|acl.List), rpc.Handle(svc.allGroups))
-	admin(protocol.RequestGetSubscriptionGroupConfig, mayReadGroup, rpc.Handle(svc.groupConfig))
-	admin(protocol.RequestDeleteSubscriptionGroup, acl.Group("groupName", acl.Delete), m.Leading(rpc.Handle(svc.deleteGroup)))
-	admin(protocol.RequestUpdateAndGetGroupForbidden, mayUpdate, m.Leading(rpc.Handle(svc.groupForbidden)))
-	admin(protocol.RequestQuerySubscriptionByConsumer, rpc.GroupAndTopic("group", acl.Get), rpc.Handle(svc.subscription))
-	admin(protocol.RequestGetConsumeStats, mayReadStats, m.Current(rpc.Handle(svc.consumeStats)))
-	admin(protocol.RequestGetLagCauses, acl.Group("group", acl.Get), rpc.Handle(svc.lagCauses))
-	admin(protocol.RequestGetMessageState, rpc.GroupAndTopic("consumerGroup", acl.Get), m.Current(rpc.Handle(svc.messageState)))
-	admin(protocol.RequestGetBrokerConsumeStats, acl.Cluster(acl.Get), m.Current(rpc.Handle(svc.brokerConsumeStats)))
-	admin(protocol.RequestInvokeBrokerToResetOffset, mayUpdate, m.ByLeader(m.Current(rpc.Handle(svc.resetOffset))))
+	admin(codec.RequestUpdateAndCreateSubscriptionGroup, acl.CreateGroup, m.Leading(rpc.Timed(svc.groupTimes, svc.updateGroup)))
+	admin(codec.RequestUpdateAndCreateSubscriptionGroupList, acl.CreateGroups, m.Leading(rpc.Timed(svc.groupTimes, svc.updateGroupList)))
+	admin(codec.RequestGetAllSubscriptionGroupConfig, acl.Cluster(acl.Get|acl.List), rpc.Handle(svc.allGroups))
+	admin(codec.RequestGetSubscriptionGroupConfig, mayReadGroup, rpc.Handle(svc.groupConfig))
+	admin(codec.RequestDeleteSubscriptionGroup, acl.Group("groupName", acl.Delete), m.Leading(rpc.Handle(svc.deleteGroup)))
+	admin(codec.RequestUpdateAndGetGroupForbidden, mayUpdate, m.Leading(rpc.Handle(svc.groupForbidden)))
+	admin(codec.RequestQuerySubscriptionByConsumer, rpc.GroupAndTopic("group", acl.Get), rpc.Handle(svc.subscription))
+	admin(codec.RequestGetConsumeStats, mayReadStats, m.Current(rpc.Handle(svc.consumeStats)))
+	admin(codec.RequestGetLagCauses, acl.Group("group", acl.Get), rpc.Handle(svc.lagCauses))
+	admin(codec.RequestGetMessageState, rpc.GroupAndTopic("consumerGroup", acl.Get), m.Current(rpc.Handle(svc.messageState)))
+	admin(codec.RequestGetBrokerConsumeStats, acl.Cluster(acl.Get), m.Current(rpc.Handle(svc.brokerConsumeStats)))
+	admin(codec.RequestInvokeBrokerToResetOffset, mayUpdate, m.ByLeader(m.Current(rpc.Handle(svc.resetOffset))))
 }
 
 func (svc *Service) clientRoutes(m *rpc.Mux) {
 	mayGet := acl.Group("consumerGroup", acl.Get)
 	mayConsume := acl.Every(acl.Group("consumerGroup", acl.Sub), acl.TopicIfNamed("topic", acl.Sub))
 	admin := m.Family(rpc.FamilyAdmin)
-	admin(protocol.RequestGetConsumerConnectionList, mayGet, rpc.Handle(svc.consumerConnections))
-	admin(protocol.RequestGetProducerConnectionList, acl.Cluster(acl.Get), rpc.Handle(svc.producerConnections))
-	admin(protocol.RequestGetAllProducerInfo, acl.Cluster(acl.Get), rpc.Handle(svc.allProducers))
-	admin(protocol.RequestGetConsumerRunningInfo, mayGet, rpc.Handle(svc.ConsumerRunningInfo))
-	admin(protocol.RequestConsumeMessageDirectly, mayConsume, rpc.Handle(svc.consumeDirectly))
-	admin(protocol.RequestInvokeBrokerToGetConsumerStatus, rpc.GroupAndTopic("group", acl.Get), rpc.Handle(svc.ConsumerStatus))
+	admin(codec.RequestGetConsumerConnectionList, mayGet, rpc.Handle(svc.consumerConnections))
+	admin(codec.RequestGetProducerConnectionList, acl.Cluster(acl.Get), rpc.Handle(svc.producerConnections))
+	admin(codec.RequestGetAllProducerInfo, acl.Cluster(acl.Get), rpc.Handle(svc.allProducers))
+	admin(codec.RequestGetConsumerRunningInfo, mayGet, rpc.Handle(svc.ConsumerRunningInfo))
+	admin(codec.RequestConsumeMessageDirectly, mayConsume, rpc.Handle(svc.consumeDirectly))
+	admin(codec.RequestInvokeBrokerToGetConsumerStatus, rpc.GroupAndTopic("group", acl.Get), rpc.Handle(svc.ConsumerStatus))
 }
 
 func (svc *Service) userRoutes(m *rpc.Mux) {
@@ -141,24 +141,24 @@ func (svc *Service) userRoutes(m *rpc.Mux) {
 	change := svc.copiedFromMaster(m.Relayed(get)) // tools send changes to every node of a cluster
 	mayGet, mayChange := acl.Cluster(acl.Get), acl.SuperUser
 	admin := m.Family(rpc.FamilyAdmin)
-	admin(protocol.RequestAuthCreateUser, mayChange, change)
-	admin(protocol.RequestAuthUpdateUser, mayChange, change)
-	admin(protocol.RequestAuthDeleteUser, mayChange, change)
-	admin(protocol.RequestUpdateAndCreateACLConfig, mayChange, change)
-	admin(protocol.RequestDeleteACLConfig, mayChange, change)
-	admin(protocol.RequestAuthCreateACL, mayChange, change)
-	admin(protocol.RequestAuthUpdateACL, mayChange, change)
-	admin(protocol.RequestAuthDeleteACL, mayChange, change)
-	admin(protocol.RequestAuthGetUser, mayGet, get)
-	admin(protocol.RequestAuthListUser, mayGet, get)
-	admin(protocol.RequestAuthGetACL, mayGet, get)
-	admin(protocol.RequestAuthListACL, mayGet, get)
-	admin(protocol.RequestCheckACL, acl.Explain, svc.checkACL)
+	admin(codec.RequestAuthCreateUser, mayChange, change)
+	admin(codec.RequestAuthUpdateUser, mayChange, change)
+	admin(codec.RequestAuthDeleteUser, mayChange, change)
+	admin(codec.RequestUpdateAndCreateACLConfig, mayChange, change)
+	admin(codec.RequestDeleteACLConfig, mayChange, change)
+	admin(codec.RequestAuthCreateACL, mayChange, change)
+	admin(codec.RequestAuthUpdateACL, mayChange, change)
+	admin(codec.RequestAuthDeleteACL, mayChange, change)
+	admin(codec.RequestAuthGetUser, mayGet, get)
+	admin(codec.RequestAuthListUser, mayGet, get)
+	admin(codec.RequestAuthGetACL, mayGet, get)
+	admin(codec.RequestAuthListACL, mayGet, get)
+	admin(codec.RequestCheckACL, acl.Explain, svc.checkACL)
 
 	const why = "this broker has the access control of 5.x: "
-	m.RefuseCode(protocol.RequestGetBrokerClusterACLInfo, why+"see mqadmin listUser and listAcl")
-	m.RefuseCode(protocol.RequestGetBrokerClusterACLConfig, why+"see mqadmin listUser and listAcl")
-	m.RefuseCode(protocol.RequestUpdateGlobalWhiteAddrsConfig, why+"no address lets clients in without a signature: give them a user")
+	m.RefuseCode(codec.RequestGetBrokerClusterACLInfo, why+"see mqadmin listUser and listAcl")
+	m.RefuseCode(codec.RequestGetBrokerClusterACLConfig, why+"see mqadmin listUser and listAcl")
+	m.RefuseCode(codec.RequestUpdateGlobalWhiteAddrsConfig, why+"no address lets clients in without a signature: give them a user")
 }
 
 // Durations of creations.
@@ -185,11 +185,11 @@ var (
 	mayReadGroup = orForUpdate(acl.Group("group", acl.Get), acl.Group("group", acl.Create))
 )
 
-// orForUpdate requires read, or change if the request has [protocol.ExtForUpdate]. One right with both actions would let
+// orForUpdate requires read, or change if the request has [codec.ExtForUpdate]. One right with both actions would let
 // a policy that denies changes also deny reading.
 func orForUpdate(read, change acl.Right) acl.Right {
-	return acl.From(func(needs []acl.Need, req *protocol.Command) ([]acl.Need, error) {
-		if req.GetString(protocol.ExtForUpdate) == "true" {
+	return acl.From(func(needs []acl.Need, req *codec.Command) ([]acl.Need, error) {
+		if req.GetString(codec.ExtForUpdate) == "true" {
 			return change.Needs(needs, req)
 		}
 		return read.Needs(needs, req)

@@ -8,6 +8,7 @@ import (
 	"rmq/internal/broker/core/metadata"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -18,8 +19,8 @@ func (svc *Service) deleteTopic(_ *rpc.Exchange, h *topicHeader) error {
 
 // deleteTopicList answers DELETE_TOPIC_LIST. It deletes none if one of them must not be deleted.
 func (svc *Service) deleteTopicList(x *rpc.Exchange, _ *rpc.NoHeader) error {
-	var b protocol.TopicList
-	if err := protocol.DecodeBody(x.Req.Body, &b); err != nil {
+	var b codec.TopicList
+	if err := codec.DecodeBody(x.Req.Body, &b); err != nil {
 		return fmt.Errorf("topics: %w", err)
 	}
 	return svc.deleteTopics(b.TopicList...)

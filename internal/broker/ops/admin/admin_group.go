@@ -9,6 +9,7 @@ import (
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/unused"
 	"rmq/remoting/protocol"
 )
@@ -39,7 +40,7 @@ func (svc *Service) checkGroup(c *protocol.SubscriptionGroupConfig) error {
 // updateGroup answers 200.
 func (svc *Service) updateGroup(x *rpc.Exchange, _ *rpc.NoHeader) error {
 	var c protocol.SubscriptionGroupConfig
-	if err := protocol.DecodeBody(x.Req.Body, &c); err != nil {
+	if err := codec.DecodeBody(x.Req.Body, &c); err != nil {
 		return fmt.Errorf("consumer group: %w", err)
 	}
 	if err := svc.checkGroup(&c); err != nil {
@@ -50,8 +51,8 @@ func (svc *Service) updateGroup(x *rpc.Exchange, _ *rpc.NoHeader) error {
 
 // updateGroupList answers 225: all of the groups, or none.
 func (svc *Service) updateGroupList(x *rpc.Exchange, _ *rpc.NoHeader) error {
-	var b protocol.SubscriptionGroupList
-	if err := protocol.DecodeBody(x.Req.Body, &b); err != nil {
+	var b codec.SubscriptionGroupList
+	if err := codec.DecodeBody(x.Req.Body, &b); err != nil {
 		return fmt.Errorf("consumer groups: %w", err)
 	}
 	for i, c := range b.GroupConfigList {
@@ -66,15 +67,15 @@ func (svc *Service) updateGroupList(x *rpc.Exchange, _ *rpc.NoHeader) error {
 }
 
 // allGroups answers 201: the whole table, or a page of it for callers that ask for one.
-func (svc *Service) allGroups(x *rpc.Exchange, h *protocol.GetAllSubscriptionGroupHeader) error {
+func (svc *Service) allGroups(x *rpc.Exchange, h *codec.GetAllSubscriptionGroupHeader) error {
 	rows := page(h.GroupSeq, h.MaxGroupNum)
 	body, total := svc.meta.Groups.AppendTable(nil, rows)
 	n := int32(total)
-	return x.Table(body, protocol.GetAllSubscriptionGroupResponse{TotalGroupNum: &n})
+	return x.Table(body, codec.GetAllSubscriptionGroupResponse{TotalGroupNum: &n})
 }
 
 // groupConfig answers 352.
-func (svc *Service) groupConfig(x *rpc.Exchange, h *protocol.GroupHeader) error {
+func (svc *Service) groupConfig(x *rpc.Exchange, h *codec.GroupHeader) error {
 	c := svc.meta.Groups.Get(h.Group)
 	if c == nil {
 		return metadata.NoGroup(h.Group)
@@ -83,7 +84,7 @@ func (svc *Service) groupConfig(x *rpc.Exchange, h *protocol.GroupHeader) error 
 }
 
 // deleteGroup answers 207. A member that is still online creates the group again with its next heartbeat.
-func (svc *Service) deleteGroup(_ *rpc.Exchange, h *protocol.DeleteSubscriptionGroupHeader) error {
+func (svc *Service) deleteGroup(_ *rpc.Exchange, h *codec.DeleteSubscriptionGroupHeader) error {
 	_, err := svc.meta.Groups.Delete(h.GroupName)
 	if lites := svc.progress.Lites; lites != nil {
 		lites.Unsubscribe(h.GroupName)
@@ -99,7 +100,7 @@ func (svc *Service) deleteGroup(_ *rpc.Exchange, h *protocol.DeleteSubscriptionG
 }
 
 // groupForbidden answers 353.
-func (svc *Service) groupForbidden(x *rpc.Exchange, h *protocol.GroupForbiddenHeader) error {
+func (svc *Service) groupForbidden(x *rpc.Exchange, h *codec.GroupForbiddenHeader) error {
 	if svc.meta.Groups.Get(h.Group) == nil {
 		return metadata.NoGroup(h.Group)
 	}
@@ -117,7 +118,7 @@ func (svc *Service) groupForbidden(x *rpc.Exchange, h *protocol.GroupForbiddenHe
 }
 
 // consumerConnections answers 203. Tools recognize an offline group by CONSUMER_NOT_ONLINE.
-func (svc *Service) consumerConnections(x *rpc.Exchange, h *protocol.ConsumerGroupHeader) error {
+func (svc *Service) consumerConnections(x *rpc.Exchange, h *codec.ConsumerGroupHeader) error {
 	g := svc.clients.Consumers.Find(h.ConsumerGroup)
 	members := svc.clients.Consumers.Members(h.ConsumerGroup)
 	if g == nil || len(members) == 0 {
@@ -141,7 +142,7 @@ func (svc *Service) consumerConnections(x *rpc.Exchange, h *protocol.ConsumerGro
 }
 
 // producerConnections answers 204.
-func (svc *Service) producerConnections(x *rpc.Exchange, h *protocol.ProducerGroupHeader) error {
+func (svc *Service) producerConnections(x *rpc.Exchange, h *codec.ProducerGroupHeader) error {
 	members := svc.clients.Producers.Members(h.ProducerGroup)
 	if len(members) == 0 {
 		return reject.Errorf(protocol.ResponseSystemError, "the producer group[%s] not exist", h.ProducerGroup)
@@ -155,12 +156,12 @@ func (svc *Service) producerConnections(x *rpc.Exchange, h *protocol.ProducerGro
 
 // allProducers answers 328.
 func (svc *Service) allProducers(x *rpc.Exchange, _ *rpc.NoHeader) error {
-	b := protocol.ProducerTableInfo{
-		Data: map[string][]protocol.ProducerInfo{},
+	b := codec.ProducerTableInfo{
+		Data: map[string][]codec.ProducerInfo{},
 	}
 	for _, group := range svc.clients.Producers.Groups() {
 		for _, ch := range svc.clients.Producers.Members(group) {
-			b.Data[group] = append(b.Data[group], protocol.ProducerInfo{
+			b.Data[group] = append(b.Data[group], codec.ProducerInfo{
 				ClientID:            ch.ClientID,
 				RemoteIP:            ch.Conn.RemoteAddr().String(),
 				Language:            ch.Language,
@@ -174,8 +175,8 @@ func (svc *Service) allProducers(x *rpc.Exchange, _ *rpc.NoHeader) error {
 }
 
 // subscription answers 345.
-func (svc *Service) subscription(x *rpc.Exchange, h *protocol.QuerySubscriptionHeader) error {
-	return x.Body(protocol.QuerySubscriptionResponseBody{
+func (svc *Service) subscription(x *rpc.Exchange, h *codec.QuerySubscriptionHeader) error {
+	return x.Body(codec.QuerySubscriptionResponseBody{
 		Group:            h.Group,
 		Topic:            h.Topic,
 		SubscriptionData: svc.clients.Consumers.Subscription(h.Group, h.Topic),
@@ -183,7 +184,7 @@ func (svc *Service) subscription(x *rpc.Exchange, h *protocol.QuerySubscriptionH
 }
 
 // consumeStats answers 208.
-func (svc *Service) consumeStats(x *rpc.Exchange, h *protocol.GetConsumeStatsHeader) error {
+func (svc *Service) consumeStats(x *rpc.Exchange, h *codec.GetConsumeStatsHeader) error {
 	b := protocol.ConsumeStats{
 		OffsetTable: map[protocol.MessageQueue]protocol.OffsetWrapper{},
 	}
@@ -240,8 +241,8 @@ func (svc *Service) addConsumeStats(
 }
 
 // brokerConsumeStats answers 317: 208 for all groups.
-func (svc *Service) brokerConsumeStats(x *rpc.Exchange, h *protocol.BrokerLagHeader) error {
-	b := protocol.ConsumeStatsList{BrokerAddr: svc.Advertised()}
+func (svc *Service) brokerConsumeStats(x *rpc.Exchange, h *codec.BrokerLagHeader) error {
+	b := codec.ConsumeStatsList{BrokerAddr: svc.Advertised()}
 
 	// Collect the topics of all groups in one pass: ConsumedBy may scan all offsets for each group.
 	topics := map[string][]string{} // by group
@@ -281,10 +282,10 @@ func (svc *Service) brokerConsumeStats(x *rpc.Exchange, h *protocol.BrokerLagHea
 }
 
 // messageState answers GET_MESSAGE_STATE.
-func (svc *Service) messageState(x *rpc.Exchange, h *protocol.MessageStateHeader) error {
+func (svc *Service) messageState(x *rpc.Exchange, h *codec.MessageStateHeader) error {
 	consumed, err := svc.progress.IsConsumed(h.ConsumerGroup, h.Topic, h.QueueID, h.Offset)
 	if err != nil {
 		return err
 	}
-	return x.Ext(protocol.MessageStateResponse{Consumed: consumed})
+	return x.Ext(codec.MessageStateResponse{Consumed: consumed})
 }

@@ -12,6 +12,7 @@ import (
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/disk/evidence"
 	"rmq/internal/server/attribute"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/unused"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -69,7 +70,7 @@ func (svc *Service) wantedTopic(
 }
 
 // updateTopic answers 17.
-func (svc *Service) updateTopic(_ *rpc.Exchange, h *protocol.CreateTopicHeader) error {
+func (svc *Service) updateTopic(_ *rpc.Exchange, h *codec.CreateTopicHeader) error {
 	changes, err := attribute.ParseChanges(h.Attributes)
 	if err != nil {
 		return reject.Errorf(protocol.ResponseSystemError, "topic %s: %s", h.Topic, err)
@@ -100,8 +101,8 @@ func (svc *Service) putTopics(configs ...*protocol.TopicConfig) error {
 
 // updateTopicList answers 18: all of the topics, or none.
 func (svc *Service) updateTopicList(x *rpc.Exchange, _ *rpc.NoHeader) error {
-	var b protocol.TopicConfigList
-	if err := protocol.DecodeBody(x.Req.Body, &b); err != nil {
+	var b codec.TopicConfigList
+	if err := codec.DecodeBody(x.Req.Body, &b); err != nil {
 		return fmt.Errorf("topics: %w", err)
 	}
 	for i, c := range b.TopicConfigList {
@@ -121,14 +122,14 @@ type topicHeader struct {
 }
 
 // allTopics answers 21: the whole table, or a page of it for callers that ask for one.
-func (svc *Service) allTopics(x *rpc.Exchange, h *protocol.GetAllTopicConfigHeader) error {
+func (svc *Service) allTopics(x *rpc.Exchange, h *codec.GetAllTopicConfigHeader) error {
 	rows := page(h.TopicSeq, h.MaxTopicNum)
 	body, total := svc.meta.Topics.AppendTable(nil, rows)
 	if total == 0 {
 		return reject.Errorf(protocol.ResponseSystemError, "No topic in this broker")
 	}
 	n := int32(total)
-	return x.Table(body, protocol.GetAllTopicConfigResponse{TotalTopicNum: &n})
+	return x.Table(body, codec.GetAllTopicConfigResponse{TotalTopicNum: &n})
 }
 
 // page returns a function that selects the requested rows of a table: up to most rows, starting at seq. If both are
@@ -147,12 +148,12 @@ func page(seq, most *int32) func(total int) (from, to int) {
 }
 
 // topicConfig answers 351.
-func (svc *Service) topicConfig(x *rpc.Exchange, h *protocol.GetTopicConfigHeader) error {
+func (svc *Service) topicConfig(x *rpc.Exchange, h *codec.GetTopicConfigHeader) error {
 	c := svc.meta.Topics.Get(h.Topic)
 	if c == nil {
 		return reject.Errorf(protocol.ResponseTopicNotExist, "No topic in this broker. topic: %s", h.Topic)
 	}
-	return x.Body(protocol.TopicConfigAndMapping{TopicConfig: *c})
+	return x.Body(codec.TopicConfigAndMapping{TopicConfig: *c})
 }
 
 // topicOrRefuse returns the configuration of a topic, or TOPIC_NOT_EXIST.
@@ -173,7 +174,7 @@ func (svc *Service) queueOf(topic string, id int32) protocol.MessageQueue {
 }
 
 // topicStats answers 202.
-func (svc *Service) topicStats(x *rpc.Exchange, h *protocol.TopicStatsHeader) error {
+func (svc *Service) topicStats(x *rpc.Exchange, h *codec.TopicStatsHeader) error {
 	c, err := svc.topicOrRefuse(h.Topic)
 	if err != nil {
 		return err
@@ -226,7 +227,7 @@ func (svc *Service) queueBytes(topic string, id int32) int64 {
 
 // systemTopics answers 305.
 func (svc *Service) systemTopics(x *rpc.Exchange, _ *rpc.NoHeader) error {
-	return x.Body(protocol.TopicList{TopicList: svc.meta.Topics.SystemTopics()})
+	return x.Body(codec.TopicList{TopicList: svc.meta.Topics.SystemTopics()})
 }
 
 // consumedByWho answers 300: groups online that subscribe to a topic, groups with offsets in it, and the groups of
@@ -236,18 +237,18 @@ func (svc *Service) consumedByWho(x *rpc.Exchange, h *topicHeader) error {
 	withOffsets := svc.clients.Offsets.GroupsOf(h.Topic)
 	groups := slices.Concat(online, withOffsets, svc.progress.LiteGroups()[h.Topic])
 	slices.Sort(groups)
-	return x.Body(protocol.GroupList{GroupList: slices.Compact(groups)})
+	return x.Body(codec.GroupList{GroupList: slices.Compact(groups)})
 }
 
 // consumeTimeSpan answers 303.
-func (svc *Service) consumeTimeSpan(x *rpc.Exchange, h *protocol.QueryConsumeTimeSpanHeader) error {
+func (svc *Service) consumeTimeSpan(x *rpc.Exchange, h *codec.QueryConsumeTimeSpanHeader) error {
 	c, err := svc.topicOrRefuse(h.Topic)
 	if err != nil {
 		return err
 	}
 
 	now := svc.Clock().UnixMilli()
-	var b protocol.ConsumeTimeSpanBody
+	var b codec.ConsumeTimeSpanBody
 	for id := range c.WriteQueueNums {
 		low, high, _ := svc.store.Backend.QueueRange(h.Topic, id)
 		s := protocol.QueueTimeSpan{
@@ -276,12 +277,12 @@ func (svc *Service) consumeTimeSpan(x *rpc.Exchange, h *protocol.QueryConsumeTim
 const maxQueueEntries = 4096
 
 // queryConsumeQueue answers 321: the stored entries of a queue, and whether each matches a group's subscription.
-func (svc *Service) queryConsumeQueue(x *rpc.Exchange, h *protocol.QueryConsumeQueueHeader) error {
+func (svc *Service) queryConsumeQueue(x *rpc.Exchange, h *codec.QueryConsumeQueueHeader) error {
 	low, high, ok := svc.store.Backend.QueueRange(h.Topic, h.QueueID)
 	if !ok {
 		return reject.Errorf(protocol.ResponseSystemError, "%d@%s is not exist!", h.QueueID, h.Topic)
 	}
-	b := protocol.QueryConsumeQueueBody{MinQueueIndex: low, MaxQueueIndex: high}
+	b := codec.QueryConsumeQueueBody{MinQueueIndex: low, MaxQueueIndex: high}
 	if h.Index < low || h.Index >= high {
 		x.Resp.SetRemark(fmt.Sprintf("Index %d of %d@%s is not exist!", h.Index, h.QueueID, h.Topic))
 		return nil
@@ -297,7 +298,7 @@ func (svc *Service) queryConsumeQueue(x *rpc.Exchange, h *protocol.QueryConsumeQ
 		b.SubscriptionData = svc.clients.Consumers.Subscription(h.ConsumerGroup, h.Topic)
 	}
 	for _, e := range entries {
-		b.QueueData = append(b.QueueData, protocol.ConsumeQueueData{
+		b.QueueData = append(b.QueueData, codec.ConsumeQueueData{
 			PhysicOffset: e.Offset,
 			PhysicSize:   e.Size,
 			TagsCode:     e.TagsHash,
@@ -366,7 +367,7 @@ func MessageTypeOf(c *protocol.TopicConfig) string {
 
 // noTimeSpan is the empty answer to a query for a group's time spans, see once.
 func noTimeSpan(x *rpc.Exchange) error {
-	return x.Body(protocol.ConsumeTimeSpanBody{
+	return x.Body(codec.ConsumeTimeSpanBody{
 		ConsumeTimeSpanSet: []protocol.QueueTimeSpan{},
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"rmq/internal/broker/core/metadata"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/fingerprint"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
@@ -17,7 +18,7 @@ import (
 func (svc *Service) answerUsers(x *rpc.Exchange, _ *rpc.NoHeader) (err error) {
 	users := svc.meta.Users
 	var h fingerprint.Header
-	compares := protocol.RequestCode(x.Req.Code) == protocol.RequestAuthListUser && protocol.DecodeExt(x.Req, &h) == nil && h.Wanted
+	compares := codec.RequestCode(x.Req.Code) == codec.RequestAuthListUser && codec.DecodeExt(x.Req, &h) == nil && h.Wanted
 	if compares && users.Required() && users.Guard.Super(x.Req) {
 		x.Resp.Body, err = svc.fingerprints()
 		return err
@@ -46,14 +47,14 @@ func (svc *Service) fingerprints() ([]byte, error) {
 }
 
 // checkACL answers CHECK_ACL.
-func (svc *Service) checkACL(_ *remoting.Conn, req *protocol.Command) *protocol.Command {
+func (svc *Service) checkACL(_ *remoting.Conn, req *codec.Command) *codec.Command {
 	return svc.meta.Users.Guard.Explain(req)
 }
 
 // copiedFromMaster lets a tool on the master's host change users on all nodes of a cluster, although the master rejects
 // what a slave without credentials relays. The slave gets the change through the log.
 func (svc *Service) copiedFromMaster(relay rpc.Processor) rpc.Processor {
-	return func(c *remoting.Conn, req *protocol.Command) *protocol.Command {
+	return func(c *remoting.Conn, req *codec.Command) *codec.Command {
 		resp := relay(c, req)
 		rejected := resp.Code == int32(protocol.ResponseNoPermission) && !svc.meta.Users.Required()
 		if !rejected || !acl.AtHostOf(rpc.StateOf(c).Source(svc.Conf()), svc.lead.Role().LeaderAddr) {
@@ -61,14 +62,14 @@ func (svc *Service) copiedFromMaster(relay rpc.Processor) rpc.Processor {
 		}
 		// Apache's tool goes through the nodes in any order, and stops at an error. Ours begins with the master.
 		if req.Language == protocol.Java || svc.awaitUserChange(req) {
-			return protocol.NewResponse(req, protocol.ResponseSuccess, "this slave copies the users of its master")
+			return codec.NewResponse(req, protocol.ResponseSuccess, "this slave copies the users of its master")
 		}
 		return resp
 	}
 }
 
 // awaitUserChange waits a moment until a request would change nothing, and reports whether that is so.
-func (svc *Service) awaitUserChange(req *protocol.Command) bool {
+func (svc *Service) awaitUserChange(req *codec.Command) bool {
 	for end := time.Now().Add(metadata.CopyWait); time.Now().Before(end); time.Sleep(metadata.CopyWait / 50) {
 		now := svc.meta.Users.Table()
 		trial := trialUsers{now}

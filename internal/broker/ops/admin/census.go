@@ -13,6 +13,7 @@ import (
 	"rmq/internal/broker/core/clients"
 	"rmq/internal/broker/core/names"
 	"rmq/internal/disk/format"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/retire"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -211,7 +212,7 @@ func (c *census) noteQueue(group, topic string, id int32) {
 		at := c.svc.progress.ProgressOf(group, topic, id)
 		b.kind = retire.Unread
 		b.from = at.Next
-		if at.Mode == protocol.ProgressPop {
+		if at.Mode == codec.ProgressPop {
 			c.add(topic, group, retire.Unacked, at.Pulled-at.Next)
 			b.from = at.Pulled
 		}

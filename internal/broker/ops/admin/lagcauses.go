@@ -8,12 +8,13 @@ import (
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/server/quota"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/holdup"
 	"rmq/remoting/protocol"
 )
 
 // lagCauses answers GET_LAG_CAUSES: the reasons for which this broker now rejects or delays the reads of a group.
-func (svc *Service) lagCauses(x *rpc.Exchange, h *protocol.GroupHeader) error {
+func (svc *Service) lagCauses(x *rpc.Exchange, h *codec.GroupHeader) error {
 	causes := []holdup.Cause{}
 	group := svc.meta.Groups.Get(h.Group)
 	if group == nil {

@@ -10,8 +10,8 @@ import (
 
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/retire"
-	"rmq/remoting/protocol"
 )
 
 // Bounds of a count.
@@ -23,7 +23,7 @@ const (
 )
 
 // mayCount requires Get on the topic of a request, or else on the cluster.
-var mayCount = acl.From(func(needs []acl.Need, req *protocol.Command) ([]acl.Need, error) {
+var mayCount = acl.From(func(needs []acl.Need, req *codec.Command) ([]acl.Need, error) {
 	right := acl.Cluster(acl.Get)
 	if req.GetString("topic") != "" {
 		right = acl.Topic("topic", acl.Get)
@@ -36,14 +36,14 @@ func (svc *Service) pendingMessages(x *rpc.Exchange, h *retire.Query) error {
 	if no := svc.lead.NotReady(); no != nil {
 		return no
 	}
-	var list protocol.TopicList
+	var list codec.TopicList
 	if topic := x.Req.GetString("topic"); topic != "" {
 		if _, err := svc.topicOrRefuse(topic); err != nil {
 			return err
 		}
 		list.TopicList = []string{topic}
 	} else if len(x.Req.Body) > 0 {
-		if err := protocol.DecodeBody(x.Req.Body, &list); err != nil {
+		if err := codec.DecodeBody(x.Req.Body, &list); err != nil {
 			return fmt.Errorf("topics: %w", err)
 		}
 	}

@@ -10,13 +10,14 @@ import (
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
 
 // queryMessage answers 12: the newest messages that have a key or a unique key and were stored in a time range, in the
 // order of the log.
-func (svc *Service) queryMessage(x *rpc.Exchange, h *protocol.QueryMessageHeader) error {
+func (svc *Service) queryMessage(x *rpc.Exchange, h *codec.QueryMessageHeader) error {
 	c := svc.Conf()
 	limit := int(h.MaxNum)
 	if h.UniqueKey {
@@ -50,10 +51,10 @@ func (svc *Service) queryMessage(x *rpc.Exchange, h *protocol.QueryMessageHeader
 	}
 	if svc.store.Start() < svc.store.Min() {
 		if since := svc.store.Earliest(); h.BeginTimestamp < since {
-			x.Resp.SetRemark(protocol.RemarkNotSearched + time.UnixMilli(since).UTC().Format(time.RFC3339))
+			x.Resp.SetRemark(codec.RemarkNotSearched + time.UnixMilli(since).UTC().Format(time.RFC3339))
 		}
 	}
-	return x.Ext(protocol.QueryMessageResponse{
+	return x.Ext(codec.QueryMessageResponse{
 		IndexLastUpdateTimestamp: svc.Clock().UnixMilli(),
 		IndexLastUpdatePhyOffset: svc.store.Dispatched(),
 	})
@@ -65,7 +66,7 @@ const maxKeyEntries = 1 << 14
 // withKey returns the positions of the newest messages that match a query, limit of them at most. The index has hashes
 // and whole seconds only, and an entry for each key of a message. So withKey compares the messages themselves, and
 // reads more entries if too few are left.
-func (svc *Service) withKey(who acl.Caller, h *protocol.QueryMessageHeader, limit int) ([]int64, error) {
+func (svc *Service) withKey(who acl.Caller, h *codec.QueryMessageHeader, limit int) ([]int64, error) {
 	for ask := limit; ; ask *= 4 {
 		named, err := svc.store.QueryKey(h.Topic, h.Key, ask, h.BeginTimestamp, h.EndTimestamp)
 		if err != nil {
@@ -83,7 +84,7 @@ func (svc *Service) withKey(who acl.Caller, h *protocol.QueryMessageHeader, limi
 }
 
 // meant reports whether the message at pos matches a query. An unreadable one does, so that the caller reports it.
-func (svc *Service) meant(who acl.Caller, h *protocol.QueryMessageHeader, pos int64) (yes bool) {
+func (svc *Service) meant(who acl.Caller, h *codec.QueryMessageHeader, pos int64) (yes bool) {
 	r, err := svc.store.Backend.Lookup(pos)
 	if r == nil {
 		return true
@@ -155,7 +156,7 @@ func (svc *Service) record(x *rpc.Exchange, pos int64, topic string) (full bool,
 }
 
 // viewMessage answers 33.
-func (svc *Service) viewMessage(x *rpc.Exchange, h *protocol.ViewMessageHeader) error {
+func (svc *Service) viewMessage(x *rpc.Exchange, h *codec.ViewMessageHeader) error {
 	if no := svc.meta.Allows(x.Conn, x.Req, h.Offset, acl.Sub|acl.Get); no != nil {
 		return no
 	}

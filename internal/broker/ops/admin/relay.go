@@ -14,6 +14,7 @@ import (
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -26,15 +27,15 @@ const (
 )
 
 // relay passes the request of an administrator to one member of a group, and returns the member's answer.
-func (svc *Service) relay(x *rpc.Exchange, group, clientID string, req *protocol.Command) error {
+func (svc *Service) relay(x *rpc.Exchange, group, clientID string, req *codec.Command) error {
 	ch := svc.clients.Consumers.Member(group, clientID)
 	if ch == nil {
 		return reject.Errorf(protocol.ResponseSystemError, "The Consumer <%s> <%s> not online", group, clientID)
 	}
-	if ch.Version < protocol.VersionRelay {
+	if ch.Version < codec.VersionRelay {
 		return reject.Errorf(protocol.ResponseSystemError,
 			"The Consumer <%s> Version <%s> too low to finish, please upgrade it to %s",
-			clientID, protocol.VersionName(ch.Version), protocol.VersionName(protocol.VersionRelay))
+			clientID, codec.VersionName(ch.Version), codec.VersionName(codec.VersionRelay))
 	}
 
 	ctx, cancel := context.WithTimeout(context.Background(), relayWait)
@@ -49,7 +50,7 @@ func (svc *Service) relay(x *rpc.Exchange, group, clientID string, req *protocol
 			"invoke consumer <%s> <%s> exception: %s", group, clientID, err)
 	}
 
-	x.Resp = protocol.NewResponse(x.Req, protocol.ResponseCode(resp.Code), string(resp.Remark))
+	x.Resp = codec.NewResponse(x.Req, protocol.ResponseCode(resp.Code), string(resp.Remark))
 	for _, f := range resp.Ext {
 		x.Resp.AddBytes(string(f.Key), f.Value)
 	}
@@ -58,8 +59,8 @@ func (svc *Service) relay(x *rpc.Exchange, group, clientID string, req *protocol
 }
 
 // forClient copies the request of an administrator for a client, with its body and ext fields but without its signature.
-func forClient(x *rpc.Exchange) *protocol.Command {
-	req := protocol.NewRequest(protocol.RequestCode(x.Req.Code))
+func forClient(x *rpc.Exchange) *codec.Command {
+	req := codec.NewRequest(codec.RequestCode(x.Req.Code))
 	for _, f := range x.Req.Ext {
 		req.AddBytes(string(f.Key), f.Value)
 	}
@@ -69,13 +70,13 @@ func forClient(x *rpc.Exchange) *protocol.Command {
 }
 
 // ConsumerRunningInfo answers 307.
-func (svc *Service) ConsumerRunningInfo(x *rpc.Exchange, h *protocol.GetConsumerRunningInfoHeader) error {
+func (svc *Service) ConsumerRunningInfo(x *rpc.Exchange, h *codec.GetConsumerRunningInfoHeader) error {
 	return svc.relay(x, h.ConsumerGroup, h.ClientID, forClient(x))
 }
 
 // consumeDirectly answers 309: one client consumes one stored message at once; without a client id any
 // member of the group.
-func (svc *Service) consumeDirectly(x *rpc.Exchange, h *protocol.ConsumeMessageDirectlyHeader) error {
+func (svc *Service) consumeDirectly(x *rpc.Exchange, h *codec.ConsumeMessageDirectlyHeader) error {
 	id, err := message.ParseID(h.MsgID)
 	if err != nil {
 		return reject.Errorf(protocol.ResponseSystemError, "the message id %s: %s", h.MsgID, err)
@@ -119,22 +120,22 @@ func (svc *Service) consumeDirectly(x *rpc.Exchange, h *protocol.ConsumeMessageD
 }
 
 // ConsumerStatus answers 223: the offsets that members of a group have in memory, by client.
-func (svc *Service) ConsumerStatus(x *rpc.Exchange, h *protocol.GetConsumerStatusHeader) error {
+func (svc *Service) ConsumerStatus(x *rpc.Exchange, h *codec.GetConsumerStatusHeader) error {
 	members := svc.clients.Consumers.Members(h.Group)
 	if len(members) == 0 {
 		return reject.Errorf(protocol.ResponseSystemError, "No Any Consumer online in the consumer group: [%s]", h.Group)
 	}
 
-	b := protocol.ConsumerStatusBody{
+	b := codec.ConsumerStatusBody{
 		ConsumerTable: map[string]map[protocol.MessageQueue]int64{},
 	}
 	for _, ch := range members {
 		if h.ClientAddr != "" && h.ClientAddr != ch.ClientID {
 			continue
 		}
-		if ch.Version < protocol.VersionResetOffset {
+		if ch.Version < codec.VersionResetOffset {
 			return reject.Errorf(protocol.ResponseSystemError,
-				"the client does not support this feature. version=%s", protocol.VersionName(ch.Version))
+				"the client does not support this feature. version=%s", codec.VersionName(ch.Version))
 		}
 		table, err := svc.statusOf(ch, h)
 		if err != nil {
@@ -151,9 +152,9 @@ func (svc *Service) ConsumerStatus(x *rpc.Exchange, h *protocol.GetConsumerStatu
 // queues with the other members, so it gets those of its group.
 func (svc *Service) statusOf(
 	ch *clients.ClientChannel,
-	h *protocol.GetConsumerStatusHeader,
+	h *codec.GetConsumerStatusHeader,
 ) (map[protocol.MessageQueue]int64, error) {
-	if c := svc.meta.Topics.Get(h.Topic); c != nil && ch.Protocol == protocol.ClientGRPC {
+	if c := svc.meta.Topics.Get(h.Topic); c != nil && ch.Protocol == codec.ClientGRPC {
 		table := map[protocol.MessageQueue]int64{}
 		for id := range c.ReadQueueNums {
 			table[svc.queueOf(h.Topic, id)] = svc.progress.ProgressOf(h.Group, h.Topic, id).Next
@@ -161,8 +162,8 @@ func (svc *Service) statusOf(
 		return table, nil
 	}
 
-	req := protocol.NewRequest(protocol.RequestGetConsumerStatusFromClient)
-	protocol.EncodeExt(req, protocol.QueryConsumeTimeSpanHeader{
+	req := codec.NewRequest(codec.RequestGetConsumerStatusFromClient)
+	codec.EncodeExt(req, codec.QueryConsumeTimeSpanHeader{
 		Topic: h.Topic,
 		Group: h.Group,
 	})
@@ -176,15 +177,15 @@ func (svc *Service) statusOf(
 		return nil, err
 	}
 
-	var b protocol.ConsumerStatusBody
-	if err := protocol.DecodeBody(resp.Body, &b); err != nil {
+	var b codec.ConsumerStatusBody
+	if err := codec.DecodeBody(resp.Body, &b); err != nil {
 		return nil, err
 	}
 	return b.MessageQueueTable, nil
 }
 
 // resetOffset answers 222.
-func (svc *Service) resetOffset(x *rpc.Exchange, h *protocol.ResetOffsetHeader) error {
+func (svc *Service) resetOffset(x *rpc.Exchange, h *codec.ResetOffsetHeader) error {
 	c := svc.meta.Topics.Get(h.Topic)
 	switch {
 	case !svc.lead.Leads():
@@ -203,7 +204,7 @@ func (svc *Service) resetOffset(x *rpc.Exchange, h *protocol.ResetOffsetHeader) 
 	if err != nil {
 		return err
 	}
-	b := protocol.ResetOffsetBody{
+	b := codec.ResetOffsetBody{
 		OffsetTable: map[protocol.MessageQueue]int64{},
 	}
 	// Apache's tools send isForce=false with a single queue or a skip too, and mean a move in any direction.
@@ -240,7 +241,7 @@ func (svc *Service) pullsOnly(group string, topic *protocol.TopicConfig) bool {
 }
 
 // resetTargets returns the new offset of each queue.
-func (svc *Service) resetTargets(h *protocol.ResetOffsetHeader, c *protocol.TopicConfig) (map[int32]int64, error) {
+func (svc *Service) resetTargets(h *codec.ResetOffsetHeader, c *protocol.TopicConfig) (map[int32]int64, error) {
 	if h.QueueID >= 0 {
 		if h.QueueID >= names.MaxQueueID {
 			return nil, reject.Invalidf("queueId %d is not in 0 to %d", h.QueueID, names.MaxQueueID-1)
@@ -283,8 +284,8 @@ func (svc *Service) resetTarget(topic string, id int32, millis int64) (int64, er
 
 // resetByClients resets offsets as 4.9 does: it sends the new offsets to every member of the group (220). Offsets move
 // forward only with isForce.
-func (svc *Service) resetByClients(x *rpc.Exchange, h *protocol.ResetOffsetHeader, c *protocol.TopicConfig) error {
-	b := protocol.ResetOffsetBody{
+func (svc *Service) resetByClients(x *rpc.Exchange, h *codec.ResetOffsetHeader, c *protocol.TopicConfig) error {
+	b := codec.ResetOffsetBody{
 		OffsetTable: map[protocol.MessageQueue]int64{},
 	}
 	for id := range c.WriteQueueNums {
@@ -310,9 +311,9 @@ func (svc *Service) resetByClients(x *rpc.Exchange, h *protocol.ResetOffsetHeade
 	}
 	for _, ch := range members {
 		// As in Apache, the members before this one have got their offsets already.
-		if ch.Version < protocol.VersionResetOffset {
+		if ch.Version < codec.VersionResetOffset {
 			return reject.Errorf(protocol.ResponseSystemError,
-				"the client does not support this feature. version=%s", protocol.VersionName(ch.Version))
+				"the client does not support this feature. version=%s", codec.VersionName(ch.Version))
 		}
 		req := resetRequest(ch.Language, h, &b)
 		if err := ch.Conn.Oneway(req); err != nil {
@@ -323,21 +324,21 @@ func (svc *Service) resetByClients(x *rpc.Exchange, h *protocol.ResetOffsetHeade
 }
 
 // resetRequest returns the request (220) for a client in language l. C++ clients get the offsets as a list.
-func resetRequest(l protocol.Language, h *protocol.ResetOffsetHeader, b *protocol.ResetOffsetBody) *protocol.Command {
-	req := protocol.NewRequest(protocol.RequestResetConsumerClientOffset)
+func resetRequest(l protocol.Language, h *codec.ResetOffsetHeader, b *codec.ResetOffsetBody) *codec.Command {
+	req := codec.NewRequest(codec.RequestResetConsumerClientOffset)
 	req.MarkOneway()
-	protocol.EncodeExt(req, h)
+	codec.EncodeExt(req, h)
 	if l != protocol.CPP {
-		req.Body = protocol.EncodeBody(b)
+		req.Body = codec.EncodeBody(b)
 		return req
 	}
-	var list protocol.ResetOffsetCBody
+	var list codec.ResetOffsetCBody
 	for q, offset := range b.OffsetTable {
-		list.OffsetTable = append(list.OffsetTable, protocol.QueueOffset{
+		list.OffsetTable = append(list.OffsetTable, codec.QueueOffset{
 			MessageQueue: q,
 			Offset:       offset,
 		})
 	}
-	req.Body = protocol.EncodeBody(list)
+	req.Body = codec.EncodeBody(list)
 	return req
 }

@@ -4,7 +4,7 @@ import (
 	"rmq/engine"
 	"rmq/internal/broker/core/metadata"
 	"rmq/internal/broker/core/tablelog"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // movedDeletions follows the table of deletions through a conversion, because its points are positions of the old log.
@@ -24,7 +24,7 @@ func (d *movedDeletions) add(rec []byte, pos, start int64) error {
 		return err
 	}
 	var f metadata.DeletionsFile
-	if err := protocol.DecodeBody(x.Bytes, &f); err != nil {
+	if err := codec.DecodeBody(x.Bytes, &f); err != nil {
 		return err
 	}
 
@@ -59,5 +59,5 @@ func (d *movedDeletions) text() []byte {
 			c.Before.Pos = pos
 		}
 	}
-	return protocol.EncodeBody(d.table)
+	return codec.EncodeBody(d.table)
 }

@@ -9,7 +9,7 @@ import (
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/broker/core/stats"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // The history has a value a minute for six hours, and no more than maxHistories lines of 1.4 KiB: 6 MiB.
@@ -153,12 +153,12 @@ func (svc *Service) behind(group, topic string) (sum int64) {
 }
 
 // answerHistory answers GET_HISTORY.
-func (svc *Service) answerHistory(x *rpc.Exchange, q *protocol.HistoryHeader) error {
+func (svc *Service) answerHistory(x *rpc.Exchange, q *codec.HistoryHeader) error {
 	h := &svc.history
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	body := protocol.History{
+	body := codec.History{
 		At:         h.at.UnixMilli(),
 		StepMillis: historyStep.Milliseconds(),
 	}

@@ -19,7 +19,7 @@ import (
 	"rmq/internal/broker/core/storage"
 	"rmq/internal/server/health"
 	"rmq/internal/wire/acl"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // Observed are the features that a monitor reports on.
@@ -66,13 +66,13 @@ func New(e *env.Env, l *lead.Lead, store *msgstore.Store, o Observed) *Service {
 func (svc *Service) Routes(m *rpc.Mux) {
 	mayGet := acl.Cluster(acl.Get)
 	admin := m.Family(rpc.FamilyAdmin)
-	admin(protocol.RequestViewBrokerStatsData, mayGet, rpc.Handle(svc.viewStats))
-	admin(protocol.RequestGetBrokerRuntimeInfo, RuntimeInfoRight, rpc.Handle(svc.runtimeInfo))
-	admin(protocol.RequestGetHealth, mayGet, rpc.Handle(svc.answerHealth))
-	admin(protocol.RequestForgetBroker, acl.Cluster(acl.Update), rpc.Handle(svc.forgetSlaves))
-	admin(protocol.RequestGetHistory, mayGet, rpc.Handle(svc.answerHistory))
-	admin(protocol.RequestGetBrokerHAStatus, mayGet, rpc.Handle(svc.haStatus))
-	admin(protocol.RequestGetBrokerEpochCache, mayGet, rpc.Handle(svc.epochs))
+	admin(codec.RequestViewBrokerStatsData, mayGet, rpc.Handle(svc.viewStats))
+	admin(codec.RequestGetBrokerRuntimeInfo, RuntimeInfoRight, rpc.Handle(svc.runtimeInfo))
+	admin(codec.RequestGetHealth, mayGet, rpc.Handle(svc.answerHealth))
+	admin(codec.RequestForgetBroker, acl.Cluster(acl.Update), rpc.Handle(svc.forgetSlaves))
+	admin(codec.RequestGetHistory, mayGet, rpc.Handle(svc.answerHistory))
+	admin(codec.RequestGetBrokerHAStatus, mayGet, rpc.Handle(svc.haStatus))
+	admin(codec.RequestGetBrokerEpochCache, mayGet, rpc.Handle(svc.epochs))
 }
 
 // Run implements [feature.Feature].

@@ -12,23 +12,24 @@ import (
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/broker/core/stats"
 	"rmq/internal/wire/acl"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
 // viewStats answers 315.
-func (svc *Service) viewStats(x *rpc.Exchange, h *protocol.ViewBrokerStatsHeader) error {
+func (svc *Service) viewStats(x *rpc.Exchange, h *codec.ViewBrokerStatsHeader) error {
 	minute, hour, day, ok := svc.Stats.View(h.StatsName, h.StatsKey)
 	if !ok {
 		return reject.Errorf(protocol.ResponseSystemError, "The stats <%s> <%s> not exist", h.StatsName, h.StatsKey)
 	}
-	item := func(s stats.Stat) protocol.BrokerStatsItem {
-		return protocol.BrokerStatsItem{
+	item := func(s stats.Stat) codec.BrokerStatsItem {
+		return codec.BrokerStatsItem{
 			Sum:   s.Sum,
 			TPS:   s.TPS,
 			AvgPT: s.AvgPT,
 		}
 	}
-	return x.Body(protocol.BrokerStatsData{
+	return x.Body(codec.BrokerStatsData{
 		StatsMinute: item(minute),
 		StatsHour:   item(hour),
 		StatsDay:    item(day),
@@ -37,7 +38,7 @@ func (svc *Service) viewStats(x *rpc.Exchange, h *protocol.ViewBrokerStatsHeader
 
 // runtimeInfo answers 28. Tools split and parse these texts, so keys and formats are Apache's, and no number is left
 // out.
-func (svc *Service) runtimeInfo(x *rpc.Exchange, h *protocol.RuntimeInfoHeader) error {
+func (svc *Service) runtimeInfo(x *rpc.Exchange, h *codec.RuntimeInfoHeader) error {
 	t := map[string]string{}
 	if !h.RoleOnly && !h.ReplicationOnly {
 		svc.aboutProcess(t)
@@ -58,7 +59,7 @@ func (svc *Service) runtimeInfo(x *rpc.Exchange, h *protocol.RuntimeInfoHeader) 
 		// Other nodes send clients of RocketMQ 5 to this port, and the console shows it.
 		t["grpcServerPort"] = strconv.Itoa(svc.Conf().GRPCPort)
 	}
-	return x.Body(protocol.KVTable{Table: t})
+	return x.Body(codec.KVTable{Table: t})
 }
 
 func decimal(n int64) string {
@@ -69,8 +70,8 @@ func decimal(n int64) string {
 func (svc *Service) aboutProcess(t map[string]string) {
 	up := svc.Clock().Sub(svc.Stats.Boot)
 	t["brokerActive"] = strconv.FormatBool(svc.lead.Leads())
-	t["brokerVersion"] = decimal(protocol.Version)
-	t["brokerVersionDesc"] = protocol.VersionName(protocol.Version)
+	t["brokerVersion"] = decimal(codec.Version)
+	t["brokerVersionDesc"] = codec.VersionName(codec.Version)
 	t["rmqVersion"] = version.String()
 	t["bootTimestamp"] = decimal(svc.Stats.Boot.UnixMilli())
 	hours := int(up.Hours())
@@ -198,10 +199,10 @@ func (svc *Service) aboutQueues(t map[string]string) {
 // haStatus answers 907: the state of replication, on a leader with that of its connected peers.
 func (svc *Service) haStatus(x *rpc.Exchange, _ *rpc.NoHeader) error {
 	st := svc.lead.LogRole()
-	info := protocol.HARuntimeInfo{
+	info := codec.HARuntimeInfo{
 		Master:                   st.IsLeader(),
 		MasterCommitLogMaxOffset: svc.store.Max(),
-		HAConnectionInfo:         []protocol.HAConnectionInfo{},
+		HAConnectionInfo:         []codec.HAConnectionInfo{},
 	}
 	if !info.Master {
 		info.HAClientRuntimeInfo.MasterAddr = st.LeaderAddr // of a group: its leader
@@ -219,7 +220,7 @@ func (svc *Service) haStatus(x *rpc.Exchange, _ *rpc.NoHeader) error {
 		if peer.InSync {
 			info.InSyncSlaveNums++
 		}
-		info.HAConnectionInfo = append(info.HAConnectionInfo, protocol.HAConnectionInfo{
+		info.HAConnectionInfo = append(info.HAConnectionInfo, codec.HAConnectionInfo{
 			Addr:              peer.Addr,
 			SlaveAckOffset:    peer.Written,
 			Diff:              peer.LagBytes,
@@ -244,12 +245,12 @@ func (svc *Service) epochs(x *rpc.Exchange, _ *rpc.NoHeader) error {
 
 	c := svc.Conf()
 	id, _ := svc.Register.Identity()
-	cache := protocol.EpochEntryCache{
+	cache := codec.EpochEntryCache{
 		ClusterName: c.BrokerClusterName,
 		BrokerName:  c.BrokerName,
 		BrokerID:    id,
 		MaxOffset:   svc.lead.Written(),
-		EpochList:   []protocol.EpochEntry{},
+		EpochList:   []codec.EpochEntry{},
 	}
 	// An epoch ends where the next one starts. The newest ends with the log.
 	for i, e := range epochs {
@@ -257,7 +258,7 @@ func (svc *Service) epochs(x *rpc.Exchange, _ *rpc.NoHeader) error {
 		if i+1 < len(epochs) {
 			end = epochs[i+1].Start
 		}
-		entry := protocol.EpochEntry{
+		entry := codec.EpochEntry{
 			Epoch:       e.Epoch,
 			StartOffset: e.Start,
 			EndOffset:   end,
@@ -268,9 +269,9 @@ func (svc *Service) epochs(x *rpc.Exchange, _ *rpc.NoHeader) error {
 }
 
 // RuntimeInfoRight lets every user ask for the leader, as clients do.
-var RuntimeInfoRight = acl.From(func(needs []acl.Need, req *protocol.Command) ([]acl.Need, error) {
-	var h protocol.RuntimeInfoHeader
-	if err := protocol.DecodeExt(req, &h); err != nil {
+var RuntimeInfoRight = acl.From(func(needs []acl.Need, req *codec.Command) ([]acl.Need, error) {
+	var h codec.RuntimeInfoHeader
+	if err := codec.DecodeExt(req, &h); err != nil {
 		return needs, err
 	}
 	if h.RoleOnly || h.ReplicationOnly {

@@ -20,9 +20,9 @@ import (
 	"rmq/broker"
 	"rmq/internal/base/steady/steadytest"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
-	"rmq/remoting/protocol"
 )
 
 // waiting is the file waiting.json.
@@ -112,8 +112,8 @@ func send(addr string, born time.Time, waits map[string][2]string) error {
 		return err
 	}
 	defer func() { _ = c.Close() }()
-	call := func(code protocol.RequestCode, body string, fields map[string]string) error {
-		req := protocol.NewRequest(code)
+	call := func(code codec.RequestCode, body string, fields map[string]string) error {
+		req := codec.NewRequest(code)
 		req.Body = []byte(body)
 		for name, value := range fields {
 			req.Add(name, value)
@@ -125,7 +125,7 @@ func send(addr string, born time.Time, waits map[string][2]string) error {
 		return resp.Err()
 	}
 	for body, property := range waits {
-		err := call(protocol.RequestSendMessageV2, body, map[string]string{
+		err := call(codec.RequestSendMessageV2, body, map[string]string{
 			"a": "Writers", "b": "Later", "c": "TBW102", "d": "1", "e": "0", "f": "0", "h": "0",
 			"g": strconv.FormatInt(born.UnixMilli(), 10),
 			"i": string(message.AppendProperty([]byte(nil), property[0], property[1])),
@@ -134,7 +134,7 @@ func send(addr string, born time.Time, waits map[string][2]string) error {
 			return err
 		}
 	}
-	return call(protocol.RequestPopMessage, "", map[string]string{
+	return call(codec.RequestPopMessage, "", map[string]string{
 		"consumerGroup": "Newcomers", "topic": "Later", "queueId": "0", "maxMsgNums": "1", "initMode": "0", "pollTime": "20000",
 		"bornTime": strconv.FormatInt(time.Now().UnixMilli(), 10), "invisibleTime": strconv.FormatInt(delay.Milliseconds(), 10),
 	})

@@ -16,7 +16,7 @@ import (
 	"rmq/internal/broker/core/msgstore"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/tables"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 const tableName = "clockSteps"
@@ -134,7 +134,7 @@ func (svc *Service) Compare(ctx context.Context, addr string) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, compareTimeout)
 	defer cancel()
-	resp, err := svc.Peers.Call(ctx, addr, protocol.NewRequest(protocol.RequestGetTimerCheckPoint))
+	resp, err := svc.Peers.Call(ctx, addr, codec.NewRequest(codec.RequestGetTimerCheckPoint))
 	if err != nil || ctx.Err() != nil {
 		return false
 	}

@@ -38,8 +38,15 @@ type Counters = harness.Counters
 // Auditor takes the messages that a session reads back, and finds those that are lost, doubled or out of order.
 type Auditor = harness.Auditor
 
-// Workload has the times and bounds of each measurement: Duration, Warmup, Grace, MaxBytes and Seed.
-type Workload = harness.Workload
+// Workload has the times and bounds of each measurement.
+type Workload struct {
+	Duration time.Duration
+	Warmup   time.Duration
+	Grace    time.Duration // for the messages that are due and not acknowledged when Duration ends
+	MaxBytes int64         // of the log, after which a measurement ends early; 0: no bound
+	Seed     int64
+	Workers  int // goroutines that make the load; 0: half the cores
+}
 
 // Plan is a run.
 type Plan struct {
@@ -60,8 +67,15 @@ type Plan struct {
 // Run measures a plan, and leaves the results in its OutDir. If ctx ends, Run returns the results so far with the cause.
 func Run(ctx context.Context, p Plan) (*results.Store, error) {
 	written, err := harness.Run(ctx, harness.Plan{
-		Cells:   p.Cells,
-		Base:    p.Base,
+		Cells: p.Cells,
+		Base: harness.Workload{
+			Duration: p.Base.Duration,
+			Warmup:   p.Base.Warmup,
+			Grace:    p.Base.Grace,
+			MaxBytes: p.Base.MaxBytes,
+			Seed:     p.Base.Seed,
+			Workers:  p.Base.Workers,
+		},
 		Reps:    p.Reps,
 		Budget:  p.Budget,
 		OutDir:  p.OutDir,

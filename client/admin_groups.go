@@ -91,21 +91,6 @@ func (a *Admin) DeleteGroup(ctx context.Context, addr, group string, cleanOffset
 	return a.do(ctx, addr, codec.RequestDeleteSubscriptionGroup, h, nil)
 }
 
-// GroupForbidden reports whether a group may read a topic at a broker. If readable is not nil, it sets that first.
-func (a *Admin) GroupForbidden(
-	ctx context.Context,
-	addr, group, topic string,
-	readable *bool,
-) (*protocol.GroupForbidden, error) {
-	h := &codec.GroupForbiddenHeader{
-		Group:    group,
-		Topic:    topic,
-		Readable: readable,
-	}
-	resp, err := a.call(ctx, addr, codec.RequestUpdateAndGetGroupForbidden, h, nil)
-	return decode[protocol.GroupForbidden](resp, err)
-}
-
 // eachBrokerOf runs f for one address of every broker that has a consumer group. It finds them by the group's retry
 // topic.
 func (a *Admin) eachBrokerOf(ctx context.Context, group string, f func(addr, brokerName string) error) error {
@@ -302,30 +287,6 @@ func (a *Admin) consumeStats(
 	defer cancel()
 	resp, err := a.c.call(ctx, addr, codec.RequestGetConsumeStats, h, nil)
 	return decode[protocol.ConsumeStats](resp, err)
-}
-
-// ConsumeDirectly makes an online member of a group consume the stored message with the given offset id. The request
-// goes through the broker that stores the message. No offset moves.
-func (a *Admin) ConsumeDirectly(
-	ctx context.Context,
-	group, clientID, topic, offsetID string,
-) (*protocol.ConsumeMessageDirectlyResult, error) {
-	addr, err := a.holder(ctx, offsetID)
-	if err != nil {
-		return nil, err
-	}
-
-	ctx, cancel := boundedBy(ctx, adminLongTimeout)
-	defer cancel()
-	h := &codec.ConsumeMessageDirectlyHeader{
-		ConsumerGroup: group,
-		ClientID:      clientID,
-		MsgID:         offsetID,
-		Topic:         topic,
-	}
-	resp, err := a.c.call(ctx, addr, codec.RequestConsumeMessageDirectly, h, nil)
-	res, err := decode[protocol.ConsumeMessageDirectlyResult](resp, err)
-	return res, notOnline(err)
 }
 
 // ConsumerStatus fetches the offsets in the queues of a topic from the online members of a group, or from one of
@@ -552,106 +513,4 @@ func (a *Admin) cloneAt(ctx context.Context, from, to string, q MessageQueue) er
 		Offline:   true,
 	}
 	return a.do(ctx, addr, codec.RequestCloneGroupOffset, h, nil)
-}
-
-// TrackStatus is the state of a message in a consumer group
-// (org.apache.rocketmq.tools.admin.api.TrackType).
-type TrackStatus string
-
-// The states of a message in a consumer group.
-const (
-	TrackConsumed      TrackStatus = "CONSUMED"
-	TrackFiltered      TrackStatus = "CONSUMED_BUT_FILTERED"
-	TrackPull          TrackStatus = "PULL"
-	TrackNotConsumed   TrackStatus = "NOT_CONSUME_YET"
-	TrackNotOnline     TrackStatus = "NOT_ONLINE"
-	TrackBroadcast     TrackStatus = "CONSUME_BROADCASTING"
-	TrackUnknownStatus TrackStatus = "UNKNOWN"
-)
-
-// Track is the state of a message in one consumer group.
-type Track struct {
-	Group  string
-	Status TrackStatus
-	Err    error // with TrackUnknownStatus and TrackNotOnline
-}
-
-// Tracks returns the state of a message in every consumer group of its topic (messageTrackDetail).
-func (a *Admin) Tracks(ctx context.Context, m *MessageExt) ([]Track, error) {
-	groups, err := a.GroupsOf(ctx, m.Topic)
-	if err != nil {
-		return nil, err
-	}
-	var out []Track
-	for _, g := range groups {
-		t := Track{Group: g}
-		t.Status, t.Err = a.track(ctx, m, g)
-		out = append(out, t)
-	}
-	return out, nil
-}
-
-// track returns the state of m in one group.
-func (a *Admin) track(ctx context.Context, m *MessageExt, group string) (TrackStatus, error) {
-	cc, err := a.ConsumerConnection(ctx, group)
-	switch {
-	case errors.Is(err, ErrNotOnline), errors.Is(err, ErrNoRoute): // a group without a retry topic was never online
-		return TrackNotOnline, err
-	case err != nil:
-		return TrackUnknownStatus, err
-	case cc.MessageModel == codec.Broadcasting && cc.ConsumeType != codec.ConsumeActively:
-		return TrackBroadcast, nil
-	}
-
-	stats, err := a.ConsumeStats(ctx, group, m.Topic)
-	q := MessageQueue{
-		Topic:      m.Topic,
-		BrokerName: m.Queue.BrokerName,
-		QueueID:    m.Queue.QueueID,
-	}
-	o := stats.OffsetTable[q]
-	consumed := o.ConsumerOffset > m.QueueOffset
-	switch {
-	case o.Mode != "":
-		consumed, err = a.isConsumed(ctx, group, q, m.QueueOffset)
-	case cc.ConsumeType == codec.ConsumeActively:
-		return TrackPull, nil
-	}
-	if err != nil {
-		return TrackUnknownStatus, err
-	}
-	if !consumed {
-		return TrackNotConsumed, nil
-	}
-
-	// The group is past the message. It has consumed it unless its tags exclude it.
-	if s, ok := cc.SubscriptionTable[m.Topic]; ok && len(s.TagsSet) > 0 {
-		for _, tag := range s.TagsSet {
-			if tag == m.Tags() || tag == "*" {
-				return TrackConsumed, nil
-			}
-		}
-		return TrackFiltered, nil
-	}
-	return TrackConsumed, nil
-}
-
-// isConsumed reports whether a group that pops is done with the message at an offset.
-func (a *Admin) isConsumed(ctx context.Context, group string, q MessageQueue, offset int64) (bool, error) {
-	addr, err := a.masterOfQueue(ctx, q)
-	if err != nil {
-		return false, err
-	}
-	h := &codec.MessageStateHeader{
-		ConsumerGroup: group,
-		Topic:         q.Topic,
-		QueueID:       q.QueueID,
-		Offset:        offset,
-	}
-	resp, err := a.call(ctx, addr, codec.RequestGetMessageState, h, nil)
-	state, err := header[codec.MessageStateResponse](resp, err)
-	if err != nil {
-		return false, err
-	}
-	return state.Consumed, nil
 }

@@ -68,5 +68,5 @@ func TestIncomingWithoutConsumer(t *testing.T) {
 	require.Equal(t, map[MessageQueue]int64{q: 3}, p.offsets("T"))
 	require.Equal(t, sent[3:], poll(t, p, 1))
 	require.Equal(t, codec.ConsumeActively, p.runningInfo().Properties[codec.PropConsumeType])
-	require.Equal(t, protocol.CMThrowException, p.consumeDirectly(t.Context(), nil).ConsumeResult)
+	require.Equal(t, codec.CMThrowException, p.consumeDirectly(t.Context(), nil).ConsumeResult)
 }

@@ -356,23 +356,6 @@ func (a *Admin) GroupsAt(ctx context.Context, addr, topic string) ([]string, err
 	return l.GroupList, nil
 }
 
-// TimeSpans returns three store times for each queue: of its first message, of its last one, and of the one that a
-// group reads next.
-func (a *Admin) TimeSpans(ctx context.Context, topic, group string) ([]protocol.QueueTimeSpan, error) {
-	var out []protocol.QueueTimeSpan
-	err := a.eachBroker(ctx, topic, func(addr, _ string) error {
-		h := &codec.QueryConsumeTimeSpanHeader{Topic: topic, Group: group}
-		resp, err := a.call(ctx, addr, codec.RequestQueryConsumeTimeSpan, h, nil)
-		s, err := decode[codec.ConsumeTimeSpanBody](resp, err)
-		if err != nil {
-			return err
-		}
-		out = append(out, s.ConsumeTimeSpanSet...)
-		return nil
-	})
-	return out, err
-}
-
 // MessageByUniqueKey finds a message by the unique key that its producer gave it. If there are copies, it returns the
 // last one stored. It returns [ErrNotFound] if no broker of the topic has the message.
 func (a *Admin) MessageByUniqueKey(ctx context.Context, topic, key string) (*MessageExt, error) {

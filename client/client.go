@@ -15,7 +15,6 @@ import (
 	"rmq/internal/base/run"
 	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
-	"rmq/remoting/protocol"
 )
 
 // Client is one participant of a cluster; see the package comment. Safe for concurrent use.
@@ -67,7 +66,7 @@ type consumer interface {
 	reset(ctx context.Context, topic string, offsets map[MessageQueue]int64)
 	offsets(topic string) map[MessageQueue]int64
 	runningInfo() *codec.ConsumerRunningInfo
-	consumeDirectly(ctx context.Context, m *MessageExt) *protocol.ConsumeMessageDirectlyResult
+	consumeDirectly(ctx context.Context, m *MessageExt) *codec.ConsumeMessageDirectlyResult
 	// stop is the first half of Close: it waits for the application's code. leave does the rest, on any goroutine.
 	stop(ctx context.Context) (leave func() error)
 }

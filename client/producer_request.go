@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"rmq/internal/wire/codec"
-	"rmq/remoting/protocol"
 )
 
 // header returns the request header of a send to q.
@@ -53,7 +52,7 @@ func recycle(req *codec.Command) {
 func (c *Client) sendRequest(h *codec.SendHeader, body []byte) *codec.Command {
 	req := sendRequests.Get().(*codec.Command)
 	req.Code = int32(sendCode(h.Batch))
-	req.Language = protocol.Go
+	req.Language = codec.Go
 	req.Version = codec.Version
 	req.Serialize = c.opt.Serialize
 	req.AddBytes("a", h.ProducerGroup)

@@ -836,10 +836,10 @@ func (p *PullConsumer) runningInfo() *codec.ConsumerRunningInfo {
 }
 
 // consumeDirectly always fails, because a pull consumer has no handler.
-func (p *PullConsumer) consumeDirectly(context.Context, *MessageExt) *protocol.ConsumeMessageDirectlyResult {
-	return &protocol.ConsumeMessageDirectlyResult{
+func (p *PullConsumer) consumeDirectly(context.Context, *MessageExt) *codec.ConsumeMessageDirectlyResult {
+	return &codec.ConsumeMessageDirectlyResult{
 		AutoCommit:    true,
-		ConsumeResult: protocol.CMThrowException,
+		ConsumeResult: codec.CMThrowException,
 		Remark:        "a pull consumer has no handler",
 	}
 }

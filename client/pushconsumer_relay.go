@@ -106,22 +106,22 @@ func (p *processQueue) info(now time.Time) codec.ProcessQueueInfo {
 
 // consumeDirectly passes one message to the handler at an operator's request, and returns the handler's result
 // (code 309). No offset moves.
-func (p *PushConsumer) consumeDirectly(_ context.Context, m *MessageExt) *protocol.ConsumeMessageDirectlyResult {
+func (p *PushConsumer) consumeDirectly(_ context.Context, m *MessageExt) *codec.ConsumeMessageDirectlyResult {
 	m.restoreTopic(p.opt.Group)
 	began := time.Now()
 	err := p.handle(p.work.Context(), []*MessageExt{m})
-	res := &protocol.ConsumeMessageDirectlyResult{
+	res := &codec.ConsumeMessageDirectlyResult{
 		Order:          p.opt.Ordered,
 		AutoCommit:     true,
-		ConsumeResult:  protocol.CMSuccess,
+		ConsumeResult:  codec.CMSuccess,
 		SpentTimeMills: time.Since(began).Milliseconds(),
 	}
 	switch {
 	case errors.As(err, new(*PanicError)):
-		res.ConsumeResult = protocol.CMThrowException
+		res.ConsumeResult = codec.CMThrowException
 		res.Remark = err.Error()
 	case err != nil:
-		res.ConsumeResult = protocol.CMLater
+		res.ConsumeResult = codec.CMLater
 		res.Remark = err.Error()
 	}
 	return res

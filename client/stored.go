@@ -147,7 +147,7 @@ func isUnreadable(err error) bool {
 // ResumeTransaction makes a broker check a transaction again from the start. After too many checks its message is in
 // TRANS_CHECK_MAX_TIME_TOPIC; offsetID is the id that it has there.
 func (a *Admin) ResumeTransaction(ctx context.Context, offsetID string) error {
-	addr, err := a.holder(ctx, offsetID)
+	addr, err := a.BrokerOf(ctx, offsetID)
 	if err != nil {
 		return err
 	}
@@ -166,8 +166,8 @@ func (a *Admin) ResumeTransaction(ctx context.Context, offsetID string) error {
 	return a.do(ctx, addr, codec.RequestResumeCheckHalfMessage, h, nil)
 }
 
-// holder returns the address of the broker that has the message of an offset id.
-func (a *Admin) holder(ctx context.Context, offsetID string) (string, error) {
+// BrokerOf returns the address of the broker that has the message of an offset id.
+func (a *Admin) BrokerOf(ctx context.Context, offsetID string) (string, error) {
 	id, err := message.ParseID(offsetID)
 	if err != nil {
 		return "", err

@@ -127,14 +127,6 @@ type FlushEvent = commitlog.FlushEvent
 //	func (m FlushMode) String() string
 type FlushMode = commitlog.FlushMode
 
-// FormatError is returned when the log of a directory has another framing than the options.
-//
-//	type FormatError struct {
-//		Dir             string
-//		Stored, Options string // the two formats; "": plain
-//	}
-type FormatError = layout.FormatError
-
 // Frame is a unit on its way into a framed log: a header, followed by records or other bytes. Like a record, it never
 // spans two segments, so its position depends only on the end of the log, its length and the segment size. A Frame can
 // be reused.
@@ -262,15 +254,6 @@ type LogPoint = queue.LogPoint
 //	func (m *Mark) Waiters() int
 type Mark = watermark.Mark
 
-// MismatchError is returned when a store directory and the options differ in Key.
-//
-//	type MismatchError struct {
-//		Dir, Key        string
-//		Stored, Options string // the two values
-//		Hint            string
-//	}
-type MismatchError = layout.MismatchError
-
 // Plain is the framing of an ordinary commit log: records back to back
 // (store-format of org.apache.rocketmq.store.CommitLog).
 //
@@ -297,12 +280,6 @@ type Plain = frame.Plain
 //	// Possible reports whether a queue can have such an offset.
 //	func (o QueueOffset) Possible() bool
 type QueueOffset = queue.QueueOffset
-
-// RefusedError is returned for a directory with parts that the engine would not keep in step with the
-// log. Opening it could lose their content.
-//
-//	type RefusedError struct{ Path, What string }
-type RefusedError = layout.RefusedError
 
 // Replica is another copy of the log, with the same bytes at the same positions as far as both have one history. The
 // store verifies what it gets, and finds out by itself whether the histories are the same.

@@ -51,11 +51,11 @@ func (s *Store) RetentionTime() time.Time {
 	return s.cleaner.passed.now(s.o.Clock(), s.o.Logger)
 }
 
-// AddCopy appends a copy of a record that is not in the log, and has no [Range.File].
+// AddCopy appends a copy of a record that is not in the log.
 func (r *ReadResult) AddCopy(rec []byte) {
 	b := r.room(len(rec))
 	copy(b, rec)
-	r.add(b, Range{})
+	r.add(b)
 }
 
 // overtaken ends a read at a record that only the archive still has.

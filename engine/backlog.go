@@ -93,7 +93,7 @@ func (t storeTarget) unconsumed() awaited {
 
 // markAwaited marks the segments that readers need, before a round deletes any. forced is set if the disk asks for early
 // deletion. The result is the message at which that has to stop.
-func (c *Cleaner) markAwaited(files []segmentAge, forced bool, o *RetentionOptions) awaited {
+func (c *cleaner) markAwaited(files []segmentAge, forced bool, o *RetentionOptions) awaited {
 	uncommitted := c.t.uncommitted()
 	stop := nothingAwaited
 	if forced {
@@ -113,7 +113,7 @@ func (c *Cleaner) markAwaited(files []segmentAge, forced bool, o *RetentionOptio
 }
 
 // noteHolder records the reader that keeps a full disk from being cleaned, "" for none.
-func (c *Cleaner) noteHolder(by string) {
+func (c *cleaner) noteHolder(by string) {
 	c.holder.Store(&by)
 	if by != "" && c.held.Due(by) {
 		c.log.Warn("old segments are kept for unconsumed messages: sends are rejected when the disk is full", "for", by)
@@ -121,12 +121,12 @@ func (c *Cleaner) noteHolder(by string) {
 }
 
 // heldBy returns the argument of the last noteHolder.
-func (c *Cleaner) heldBy() string {
+func (c *cleaner) heldBy() string {
 	return *cmp.Or(c.holder.Load(), new(""))
 }
 
 // withHolder adds the reader that holds the log to the error of a full disk.
-func (c *Cleaner) withHolder(full error) error {
+func (c *cleaner) withHolder(full error) error {
 	by := c.heldBy()
 	if by == "" {
 		return full

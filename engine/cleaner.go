@@ -263,9 +263,9 @@ type cleanTarget interface {
 	refuse(err error)
 }
 
-// Cleaner removes old segments and refuses appends on a disk that is too full. It works on the
+// cleaner removes old segments and refuses appends on a disk that is too full. It works on the
 // goroutine "cleaner".
-type Cleaner struct {
+type cleaner struct {
 	o        atomic.Pointer[RetentionOptions]
 	t        cleanTarget
 	clock    func() time.Time
@@ -288,8 +288,8 @@ func newCleaner(
 	o RetentionOptions,
 	clock func() time.Time,
 	event func(CleanEvent),
-) *Cleaner {
-	c := &Cleaner{
+) *cleaner {
+	c := &cleaner{
 		t:     t,
 		clock: clock,
 		event: event,
@@ -301,13 +301,13 @@ func newCleaner(
 }
 
 // tune replaces the options and starts a round.
-func (c *Cleaner) tune(o RetentionOptions) {
+func (c *cleaner) tune(o RetentionOptions) {
 	c.o.Store(&o)
 	run.Wake(c.kick)
 }
 
 // ask requests rounds of cleaning whatever the hour.
-func (c *Cleaner) ask() {
+func (c *cleaner) ask() {
 	c.manual.Store(manualRounds)
 	run.Wake(c.kick)
 }
@@ -318,7 +318,7 @@ const levelPeriod = 500 * time.Millisecond
 
 // run works until ctx ends. It checks the disk levels from the start, and removes expired segments from a minute
 // after it.
-func (c *Cleaner) run(ctx context.Context, trouble func(error)) error {
+func (c *cleaner) run(ctx context.Context, trouble func(error)) error {
 	if c.o.Load().Disabled {
 		return nil
 	}
@@ -343,7 +343,7 @@ func (c *Cleaner) run(ctx context.Context, trouble func(error)) error {
 
 // wait returns true when the next round is due: after its interval, on request, or when the disk has become too full.
 // Until then it keeps checking the disk levels. It returns false when ctx ends.
-func (c *Cleaner) wait(ctx context.Context, due <-chan time.Time) bool {
+func (c *cleaner) wait(ctx context.Context, due <-chan time.Time) bool {
 	level := time.NewTicker(levelPeriod)
 	defer level.Stop()
 	for {
@@ -376,7 +376,7 @@ func (c *Cleaner) wait(ctx context.Context, due <-chan time.Time) bool {
 }
 
 // round makes a plan and carries it out. With levelsOnly it deletes only segments that a disk level or the size forces out.
-func (c *Cleaner) round(ctx context.Context, levelsOnly bool) (err error) {
+func (c *cleaner) round(ctx context.Context, levelsOnly bool) (err error) {
 	stopped := false
 	defer func() { c.early.stopped.Store(stopped) }()
 	o := *c.o.Load()
@@ -509,7 +509,7 @@ func dated(files []segmentAge, now time.Time) []segmentAge {
 }
 
 // warn logs once that a disk is above MaxUsedPercent. That of the log comes first, because only it costs messages.
-func (c *Cleaner) warn(usage []vfs.Usage, o *RetentionOptions) {
+func (c *cleaner) warn(usage []vfs.Usage, o *RetentionOptions) {
 	for i, u := range slices.Backward(usage) {
 		if usedPercent(u) <= o.MaxUsedPercent {
 			continue
@@ -526,7 +526,7 @@ func (c *Cleaner) warn(usage []vfs.Usage, o *RetentionOptions) {
 }
 
 // judge refuses appends above the warning level, and lets them go on below it.
-func (c *Cleaner) judge(percent int, o *RetentionOptions) {
+func (c *cleaner) judge(percent int, o *RetentionOptions) {
 	c.level = percent
 	if percent > o.WarnPercent {
 		c.t.refuse(&DiskLevelError{Percent: percent, Limit: o.WarnPercent})
@@ -536,7 +536,7 @@ func (c *Cleaner) judge(percent int, o *RetentionOptions) {
 }
 
 // look judges the disk as it is now.
-func (c *Cleaner) look() error {
+func (c *cleaner) look() error {
 	usage, err := c.usage()
 	if err != nil {
 		return err

@@ -292,7 +292,7 @@ func TestCleanerRun(t *testing.T) {
 			require.Equal(t, retired, gone)
 			require.Equal(t, refused, full)
 		}
-		start := func(f *fakeTarget, o RetentionOptions) (*Cleaner, func()) {
+		start := func(f *fakeTarget, o RetentionOptions) (*cleaner, func()) {
 			ctx, cancel := context.WithCancel(t.Context())
 			c := newCleaner(f, o, night, nil)
 			done := make(chan error)

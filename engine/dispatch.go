@@ -17,8 +17,8 @@ import (
 	"rmq/message"
 )
 
-// Dispatcher feeds consume queues and index from the visible log, on one goroutine, in log order.
-type Dispatcher struct {
+// dispatcher feeds consume queues and index from the visible log, on one goroutine, in log order.
+type dispatcher struct {
 	l        *commitlog.CommitLog
 	queues   *queue.Table
 	index    *keyindex.Index // nil when disabled
@@ -47,8 +47,8 @@ type Dispatcher struct {
 // of a batch at once.
 const dispatchBatch = 32
 
-func newDispatcher(l *commitlog.CommitLog, queues *queue.Table, index *keyindex.Index) *Dispatcher {
-	d := &Dispatcher{
+func newDispatcher(l *commitlog.CommitLog, queues *queue.Table, index *keyindex.Index) *dispatcher {
+	d := &dispatcher{
 		l:      l,
 		queues: queues,
 		index:  index,
@@ -61,7 +61,7 @@ func newDispatcher(l *commitlog.CommitLog, queues *queue.Table, index *keyindex.
 
 // run dispatches what becomes visible until ctx ends or the store is poisoned. A derived file that
 // cannot be written, on a full disk above all, refuses appends; every second it is tried again.
-func (d *Dispatcher) run(ctx context.Context) error {
+func (d *dispatcher) run(ctx context.Context) error {
 	defer d.reader.Close()
 	for {
 		forward, again := context.WithCancel(ctx)
@@ -78,7 +78,7 @@ func (d *Dispatcher) run(ctx context.Context) error {
 }
 
 // runForward dispatches until forward ends, which happens early when the log is retracted.
-func (d *Dispatcher) runForward(ctx, forward context.Context) {
+func (d *dispatcher) runForward(ctx, forward context.Context) {
 	seen := d.l.Dispatched.Load()
 	retrying := false
 	for {
@@ -125,7 +125,7 @@ func (d *Dispatcher) runForward(ctx, forward context.Context) {
 }
 
 // awaitRepair has the log repaired where dispatch has stopped. It returns false if ctx has ended.
-func (d *Dispatcher) awaitRepair(ctx context.Context) bool {
+func (d *dispatcher) awaitRepair(ctx context.Context) bool {
 	pos := d.l.Dispatched.Load()
 	err := d.repair(ctx, pos, frame.MaxRead)
 	d.turn.Lock()
@@ -140,7 +140,7 @@ func (d *Dispatcher) awaitRepair(ctx context.Context) bool {
 
 // finish dispatches the remaining records once run has returned and nothing is written any more. It leaves out records
 // that are hidden, or visible only in part.
-func (d *Dispatcher) finish() error {
+func (d *dispatcher) finish() error {
 	defer d.reader.Close()
 	d.err = nil
 	// Corruption that waits for its repair is left to the next start, like a hidden tail.
@@ -155,7 +155,7 @@ func (d *Dispatcher) finish() error {
 const dispatchStep = 256 << 10
 
 // advance dispatches [pos, end).
-func (d *Dispatcher) advance(pos, end int64) error {
+func (d *dispatcher) advance(pos, end int64) error {
 	for pos < end {
 		d.reader.Stop = pos + dispatchStep
 		visit := func(at int64, r *message.Record) bool {
@@ -182,7 +182,7 @@ func (d *Dispatcher) advance(pos, end int64) error {
 }
 
 // add takes one record into the batch.
-func (d *Dispatcher) add(pos int64, r *message.Record) {
+func (d *dispatcher) add(pos int64, r *message.Record) {
 	if d.n == 0 {
 		d.touchAhead(pos, int64(r.Size))
 	}
@@ -208,7 +208,7 @@ func (d *Dispatcher) add(pos int64, r *message.Record) {
 
 // touchAhead brings the ends of the next records into the processor's cache, if they are as long as the one at pos. Another
 // processor has written them, and the walk would wait for each in turn, since its length leads to the next.
-func (d *Dispatcher) touchAhead(pos, size int64) {
+func (d *dispatcher) touchAhead(pos, size int64) {
 	c := d.reader.Chunk
 	const line = 64
 	if c == nil || pos < c.Start || size < 2*line {
@@ -223,12 +223,12 @@ func (d *Dispatcher) touchAhead(pos, size int64) {
 }
 
 // applyBatch stores the batch, and then wakes consumers, so that one that waits for the first record gets the others with it.
-func (d *Dispatcher) applyBatch() {
+func (d *dispatcher) applyBatch() {
 	d.announceAll(d.storeBatch())
 }
 
 // storeBatch puts the batch into queues and index, in log order, up to the first error. It returns the items before that.
-func (d *Dispatcher) storeBatch() []queue.Item {
+func (d *dispatcher) storeBatch() []queue.Item {
 	items := d.batch[:d.n]
 	d.n = 0
 	if d.err != nil {
@@ -257,7 +257,7 @@ func (d *Dispatcher) storeBatch() []queue.Item {
 	return items
 }
 
-func (d *Dispatcher) announceAll(items []queue.Item) {
+func (d *dispatcher) announceAll(items []queue.Item) {
 	if d.arrive == nil {
 		return
 	}
@@ -271,7 +271,7 @@ func (d *Dispatcher) announceAll(items []queue.Item) {
 
 // announce calls the listener if the queue of the record is watched, and reports whether the readable records of that
 // queue need no more calls. Readers can find the entry already.
-func (d *Dispatcher) announce(it *queue.Item) (enough bool) {
+func (d *dispatcher) announce(it *queue.Item) (enough bool) {
 	r := &it.Rec
 	if !r.SysFlag.ConsumesOffset() || !d.l.Pace.Watched(it.Hash) {
 		return true

@@ -10,7 +10,7 @@ const maxRun = 1024
 
 // addSiblings dispatches the siblings of r, which add has just taken, from the start of b. It returns their bytes.
 // They need no parsing, because they differ from r only in their sizes and the ends of their unique keys.
-func (d *Dispatcher) addSiblings(pos int64, r *message.Record, b []byte) int {
+func (d *dispatcher) addSiblings(pos int64, r *message.Record, b []byte) int {
 	if d.replay != nil || r.PhysicalOffset != pos || !r.SysFlag.ConsumesOffset() || !d.siblings.Begin(r, b) {
 		return 0
 	}
@@ -42,7 +42,7 @@ func (d *Dispatcher) addSiblings(pos int64, r *message.Record, b []byte) int {
 }
 
 // findSiblings returns the siblings of r at the start of b. Those of a batch that was encoded in its place are known already.
-func (d *Dispatcher) findSiblings(r *message.Record, b []byte) []message.Member {
+func (d *dispatcher) findSiblings(r *message.Record, b []byte) []message.Member {
 	pos := r.PhysicalOffset + int64(r.Size)
 	if known := d.reader.Chunk.MembersFrom(pos); known != nil {
 		n := 0
@@ -68,7 +68,7 @@ func (d *Dispatcher) findSiblings(r *message.Record, b []byte) []message.Member 
 }
 
 // announceRun is announce for the records of the run, which are in b.
-func (d *Dispatcher) announceRun(hash uint64, tags int64, b []byte) {
+func (d *dispatcher) announceRun(hash uint64, tags int64, b []byte) {
 	if d.arrive == nil || !d.l.Pace.Watched(hash) {
 		return
 	}

@@ -72,7 +72,7 @@ type earlyDeletion struct {
 }
 
 // usage reads the levels of the disks. Spare segments go first if they would take the disk of the log past a threshold.
-func (c *Cleaner) usage() ([]vfs.Usage, error) {
+func (c *cleaner) usage() ([]vfs.Usage, error) {
 	usage, err := c.t.usage()
 	if err == nil && c.t.fitSpares(c.o.Load().room(usage[len(usage)-1])) {
 		usage, err = c.t.usage()
@@ -94,7 +94,7 @@ func (o *RetentionOptions) room(u vfs.Usage) int64 {
 }
 
 // deletedEarly looks for the effect of a deletion at once, before other writers blur it.
-func (c *Cleaner) deletedEarly(bytes int64) {
+func (c *cleaner) deletedEarly(bytes int64) {
 	c.early.deleted(bytes, time.Now())
 	if _, err := c.usage(); err == nil && c.early.futile >= doubtfulDeletions {
 		c.t.settle()
@@ -102,7 +102,7 @@ func (c *Cleaner) deletedEarly(bytes int64) {
 }
 
 // mayDeleteEarly reports whether a segment may go before it has expired, and logs if not.
-func (c *Cleaner) mayDeleteEarly() bool {
+func (c *cleaner) mayDeleteEarly() bool {
 	e := &c.early
 	if e.worthDeleting(time.Now()) {
 		return true

@@ -157,7 +157,7 @@ type Options struct {
 	// written or flushed. Their owners advance them. One at math.MaxInt64 holds nothing back.
 	AckMarks []*Mark
 	// Times gets the times of each batch of appends; nil: none are taken. A broker sets it, and a mode passes it on.
-	Times *sendtime.Recorder
+	Times sendtime.BatchTimer
 	// Verdict is called when the records up to end have passed all marks, and they complete with its error. It runs
 	// once for each group of records, on the goroutine that runs Done, and must not block. nil: no error.
 	Verdict func(end int64) error

@@ -65,7 +65,7 @@ func (s *Store) restoreManifest(failed error) (*layout.StoreManifest, error) {
 	m, err := layout.LoadManifest(o.FS, o.Dir)
 	corrupt := errors.As(err, new(*CorruptionError)) || errors.Is(err, vfs.ErrIO)
 	missing := m == nil && err == nil
-	if !corrupt && !missing || errors.As(failed, new(*RefusedError)) {
+	if !corrupt && !missing || errors.As(failed, new(*layout.RefusedError)) {
 		return nil, failed
 	}
 	// The state or the log has to vouch for the options in its place.

@@ -31,7 +31,7 @@ type ReadQuery struct {
 	// for readers that count. If that is the first offset, NextOffset says how far the gap goes.
 	Consecutive bool
 	// Borrow leaves records in the mapping of their segment instead of copying them. Touch them only inside
-	// [ReadResult.Use], whose rules also apply to Accept. The result keeps no file open, so Range.File must not be used.
+	// [ReadResult.Use], whose rules also apply to Accept. The result keeps no file open.
 	// Match may be called ahead of the read and repeatedly, so it must have no state.
 	Borrow bool
 }
@@ -375,7 +375,7 @@ func (s *Store) addEntry(
 	} else {
 		err = s.addDoubted(r, slot, entries[0], from)
 	}
-	return err == nil && query.accepts(r.pieces[len(r.pieces)-1].b), err
+	return err == nil && query.accepts(r.pieces[len(r.pieces)-1]), err
 }
 
 // maxPassed bounds the bytes that one read skips because of ReadQuery.Accept.

@@ -50,7 +50,6 @@ func (s *Store) putRaw(ctx context.Context, pos int64, b []byte) error {
 
 // RawResult is a run of log bytes for a replica.
 type RawResult struct {
-	Range Range // the place of the bytes on disk
 	Bytes []byte
 	Cold  bool // read from the file just now: not verified yet
 	read  ReadResult
@@ -120,7 +119,6 @@ func (s *Store) readRaw(pos int64, limit int, upto Upto) (*RawResult, error) {
 			return nil, err
 		}
 	}
-	r.Range = Range{m, pos, int(n)}
 	return r, nil
 }
 

@@ -50,19 +50,6 @@ func (s ReadStatus) String() string {
 	}[s]
 }
 
-// Range is a run of log bytes inside one segment file.
-type Range struct {
-	File *mappedfile.MappedFile
-	Pos  int64 // absolute
-	Len  int
-}
-
-// piece is one record of a result: its bytes in memory, and their place on disk.
-type piece struct {
-	b   []byte
-	rng Range
-}
-
 // ReadResult holds records without copying them where it can. It must be released once; the
 // bytes that Each hands out are valid until then, except with ReadQuery.Borrow. One user at a time.
 type ReadResult struct {
@@ -73,7 +60,7 @@ type ReadResult struct {
 	Bytes      int
 	LastPos    int64 // in the log, of the last record looked at; -1 if none was
 
-	pieces []piece
+	pieces [][]byte
 	chunks []*commitlog.Chunk
 	files  []*mappedfile.MappedFile
 	pooled []*[]byte
@@ -104,34 +91,16 @@ func (r *ReadResult) HaveBodies() bool {
 // Each calls f with every record, as it is on disk.
 func (r *ReadResult) Each(f func(rec []byte)) {
 	for _, p := range r.pieces {
-		f(p.b)
+		f(p)
 	}
 }
 
 // AppendTo appends all records to dst, one after the other.
 func (r *ReadResult) AppendTo(dst []byte) []byte {
 	for _, p := range r.pieces {
-		dst = append(dst, p.b...)
+		dst = append(dst, p...)
 	}
 	return dst
-}
-
-// Ranges returns the places of the records on disk, neighbours joined, so that a server can send
-// them from the file. Valid until Release.
-func (r *ReadResult) Ranges() []Range {
-	var out []Range
-	for _, p := range r.pieces {
-		if n := len(out); n > 0 {
-			last := &out[n-1]
-			lastEnd := last.Pos + int64(last.Len)
-			if last.File == p.rng.File && lastEnd == p.rng.Pos {
-				last.Len += p.rng.Len
-				continue
-			}
-		}
-		out = append(out, p.rng)
-	}
-	return out
 }
 
 // Release gives everything back. The result can then be used for another read.
@@ -260,7 +229,7 @@ func (s *Store) addDoubted(r *ReadResult, at queue.Slot, e format.CQEntry, from 
 	if err := s.addRange(r, at, e.Offset, int(e.Size), from); err != nil {
 		return err
 	}
-	err := s.checkRead(r, at, e.Offset, r.pieces[len(r.pieces)-1].b)
+	err := s.checkRead(r, at, e.Offset, r.pieces[len(r.pieces)-1])
 	if err != nil {
 		r.drop()
 	}
@@ -281,14 +250,14 @@ func (s *Store) addRange(r *ReadResult, at queue.Slot, pos int64, n int, from so
 	if k := len(r.chunks); k > 0 {
 		c := r.chunks[k-1]
 		if pos >= c.Start && end <= c.End() {
-			r.add(c.Buf[pos-c.Start:end-c.Start], Range{m, pos, n})
+			r.add(c.Buf[pos-c.Start : end-c.Start])
 			return nil
 		}
 	}
 	if c := s.log.Chunks.Find(pos); c != nil {
 		if end <= c.End() {
 			r.chunks = append(r.chunks, c)
-			r.add(c.Buf[pos-c.Start:end-c.Start], Range{m, pos, n})
+			r.add(c.Buf[pos-c.Start : end-c.Start])
 			return nil
 		}
 		c.Release()
@@ -306,7 +275,7 @@ func (s *Store) addRange(r *ReadResult, at queue.Slot, pos int64, n int, from so
 		}
 	}
 	if b := r.takeAhead(pos, n); b != nil && s.checkRead(r, at, pos, b) == nil {
-		r.add(b, Range{m, pos, n})
+		r.add(b)
 		return nil
 	}
 	b := r.room(n)
@@ -329,7 +298,7 @@ func (s *Store) addRange(r *ReadResult, at queue.Slot, pos int64, n int, from so
 			Err:    err,
 		}
 	}
-	r.add(b, Range{m, pos, n})
+	r.add(b)
 	return nil
 }
 
@@ -348,17 +317,17 @@ func (s *Store) checkRead(r *ReadResult, at queue.Slot, pos int64, b []byte) err
 	return at.Check(&r.rec)
 }
 
-// add appends the record b, which is at rng on disk. r must already hold the references that keep both valid.
-func (r *ReadResult) add(b []byte, rng Range) {
-	r.pieces = append(r.pieces, piece{b, rng})
+// add appends the record b. r must already hold the references that keep it valid.
+func (r *ReadResult) add(b []byte) {
+	r.pieces = append(r.pieces, b)
 	r.Bytes += len(b)
 }
 
 // drop takes the newest record out again.
 func (r *ReadResult) drop() {
 	last := len(r.pieces) - 1
-	r.Bytes -= len(r.pieces[last].b)
-	r.pieces[last] = piece{}
+	r.Bytes -= len(r.pieces[last])
+	r.pieces[last] = nil
 	r.pieces = r.pieces[:last]
 }
 
@@ -411,7 +380,7 @@ func (s *Store) addAt(r *ReadResult, pos int64) (int, error) {
 	err := s.addRange(r, queue.Slot{}, pos, n, fromFile)
 	// Bytes in the body of a message may look like a record that extends over the messages after it, and the reader may
 	// have no right to those.
-	if err == nil && s.checkRead(r, queue.Slot{}, pos, r.pieces[0].b) != nil {
+	if err == nil && s.checkRead(r, queue.Slot{}, pos, r.pieces[0]) != nil {
 		r.drop()
 		err = fmt.Errorf("record at %d: %w", pos, ErrNotFound)
 	}
@@ -520,7 +489,7 @@ func (s *Store) storeTime(at queue.Slot, e format.CQEntry) (int64, error) {
 		}
 		return 0, err
 	}
-	return message.StoreTime(r.pieces[0].b), nil
+	return message.StoreTime(r.pieces[0]), nil
 }
 
 // StoreTime returns the store time of the record at offset of a queue, in milliseconds. A lost record is an

@@ -159,7 +159,7 @@ func (s *Store) addMapped(r *ReadResult, at queue.Slot, e format.CQEntry, query 
 	if !read || !sound {
 		return false, false
 	}
-	r.add(rec, Range{file, e.Offset, len(rec)})
+	r.add(rec)
 	return true, accepted
 }
 
@@ -173,7 +173,7 @@ func (r *RawResult) Borrowed() bool {
 	return r.read.Borrowed()
 }
 
-// BorrowRaw is [Store.ReadRaw] without a copy. Touch the bytes only inside [RawResult.Use]. Range.File may be nil.
+// BorrowRaw is [Store.ReadRaw] without a copy. Touch the bytes only inside [RawResult.Use].
 func (s *Store) BorrowRaw(pos int64, limit int, upto Upto) (*RawResult, error) {
 	if r := s.mapRaw(pos, limit, upto, false); r != nil {
 		return r, nil
@@ -214,7 +214,7 @@ func (s *Store) mapRaw(pos int64, limit int, upto Upto, verify bool) *RawResult 
 	if verify {
 		span = logmap.Span{Pos: max(pos-verifyMargin, m.Start()), End: min(pos+n+verifyMargin, last)}
 	}
-	r := &RawResult{Range: Range{Pos: pos, Len: int(n)}, Cold: true}
+	r := &RawResult{Cold: true}
 	s.loadSpans(&r.read.loan, []logmap.Span{span}, logmap.Ahead(nil, span.End, last))
 
 	var err error

@@ -16,7 +16,7 @@ import (
 )
 
 // nightCleaner is the retention of a store in the hour of deleteWhen.
-func nightCleaner(s *Store, o RetentionOptions, event func(CleanEvent)) *Cleaner {
+func nightCleaner(s *Store, o RetentionOptions, event func(CleanEvent)) *cleaner {
 	o.ensureDefaults()
 	o.Pause = 0
 	night := func() time.Time {

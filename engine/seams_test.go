@@ -38,7 +38,6 @@ func TestAppendRawMirrors(t *testing.T) {
 		r, err := master.ReadRaw(pos, step, UptoFlushed)
 		require.NoError(t, err)
 		require.NotEmpty(t, r.Bytes)
-		require.Equal(t, len(r.Bytes), r.Range.Len)
 		require.NoError(t, slave.AppendRaw(ctx, pos, r.Bytes))
 		pos += int64(len(r.Bytes))
 		r.Release()

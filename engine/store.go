@@ -33,7 +33,7 @@ type Store struct {
 	mapped logmap.Cache
 	queues *queue.Table
 	index  *keyindex.Index // nil when disabled
-	disp   *Dispatcher
+	disp   *dispatcher
 	keeper *keeper
 	heal   *repair.Healer
 	report RecoveryReport
@@ -45,7 +45,7 @@ type Store struct {
 
 	consumers consumers
 
-	cleaner *Cleaner
+	cleaner *cleaner
 	removed atomic.Int64 // bytes that retention has removed
 	forced  atomic.Int64 // the part of removed that had not expired yet
 	refused refusals

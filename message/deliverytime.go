@@ -34,22 +34,22 @@ var timedProps = [...]struct {
 	{PropTimerDeliverMs, "time as a whole number of milliseconds since 1970", false, 1},
 }
 
-// DeliveryTimeError is a property with a delivery time that cannot be read.
-type DeliveryTimeError struct {
+// deliveryTimeError is a property with a delivery time that cannot be read.
+type deliveryTimeError struct {
 	Name, Value string
 	Want        string // what is allowed
 }
 
-func (e *DeliveryTimeError) Error() string {
+func (e *deliveryTimeError) Error() string {
 	return fmt.Sprintf("%s is %.40q: use a %s", e.Name, e.Value, e.Want)
 }
 
-// Read takes one property into account, if it is about the delivery time. The error is a [*DeliveryTimeError].
+// Read takes one property into account, if it is about the delivery time.
 func (t *DeliveryTime) Read(name, value []byte) error {
 	if string(name) == PropDelay {
 		level, err := strconv.ParseInt(string(value), 10, 32)
 		if err != nil {
-			return &DeliveryTimeError{
+			return &deliveryTimeError{
 				Name:  PropDelay,
 				Value: string(value),
 				Want:  "delay level, a whole number from 1 on, or 0 for no delay",
@@ -66,7 +66,7 @@ func (t *DeliveryTime) Read(name, value []byte) error {
 		}
 		n, err := strconv.ParseInt(string(value), 10, 64)
 		if err != nil {
-			return &DeliveryTimeError{p.name, string(value), p.want}
+			return &deliveryTimeError{p.name, string(value), p.want}
 		}
 		// The order of timedProps decides, not the order in the message.
 		if !t.Timed || i < t.by {

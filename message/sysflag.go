@@ -12,7 +12,6 @@ const (
 	FlagRollback     SysFlag = 0x000C
 	FlagBornHostV6   SysFlag = 0x0010
 	FlagStoreHostV6  SysFlag = 0x0020
-	FlagNeedUnwrap   SysFlag = 0x0040
 	FlagInnerBatch   SysFlag = 0x0080
 	FlagLZ4          SysFlag = 0x0100
 	FlagZstd         SysFlag = 0x0200

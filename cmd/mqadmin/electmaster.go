@@ -11,6 +11,7 @@ import (
 	"rmq/client"
 	"rmq/internal/base/run"
 	"rmq/internal/front/overview"
+	"rmq/internal/replica/status"
 	"rmq/replication"
 )
 
@@ -128,7 +129,7 @@ func awaitSuccessor(ctx context.Context, t *tool, former string) (*elected, erro
 	for {
 		if master, err := leaderOf(ctx, t, former); err == nil && master != former {
 			if info, err := t.admin.RuntimeInfo(ctx, master); err == nil && info["brokerActive"] == "true" {
-				st, _, _ := replication.ParseInfo(info)
+				st, _, _ := status.ParseInfo(info)
 				return &elected{Master: master, Epoch: st.Epoch, Former: former}, nil
 			}
 		}

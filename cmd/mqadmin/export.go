@@ -401,7 +401,7 @@ func clientVersions(ctx context.Context, t *tool, groups map[string]*protocol.Su
 			continue
 		}
 		for _, c := range cc.ConnectionSet {
-			version := c.Language.String() + "%" + codec.VersionName(c.Version)
+			version := c.Language + "%" + codec.VersionName(c.Version)
 			out = append(out, version)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"rmq/internal/replica/status"
 	"rmq/replication"
 )
 
@@ -100,7 +101,7 @@ func (s *configSpread) status(ctx context.Context, addr string) (st replication.
 	if err != nil {
 		return st, false
 	}
-	st, _, ok = replication.ParseInfo(info)
+	st, _, ok = status.ParseInfo(info)
 	return st, ok
 }
 

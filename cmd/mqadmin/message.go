@@ -183,7 +183,7 @@ func describe(ctx context.Context, t *tool, m *client.MessageExt, format string)
 		inline:        format != "",
 	}
 
-	tracks, err := t.admin.Tracks(ctx, m)
+	tracks, err := diagnose.Tracks(ctx, t.admin, m)
 	if err != nil {
 		t.note("no tracks of message %s: %v", m.ID(), err)
 	}
@@ -280,7 +280,7 @@ func consumeDirectly(
 	m *client.MessageExt,
 	group, member string,
 ) (any, error) {
-	res, err := t.admin.ConsumeDirectly(ctx, group, member, m.Topic, m.OffsetID())
+	res, err := diagnose.ConsumeDirectly(ctx, t.admin, group, member, m.Topic, m.OffsetID())
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"rmq/internal/base/run"
+	"rmq/internal/front/diagnose"
 	"rmq/internal/front/overview"
 )
 
@@ -105,7 +106,7 @@ func watch(ctx context.Context, t *tool, group string, l limits) error {
 		}
 	}
 	for _, topic := range slices.Sorted(maps.Keys(behind)) {
-		spans, err := t.admin.TimeSpans(ctx, topic, group)
+		spans, err := diagnose.TimeSpans(ctx, t.admin, topic, group)
 		if err != nil {
 			tell("ERROR", "%v", err)
 		}

@@ -11,6 +11,7 @@ import (
 	"rmq/client"
 	"rmq/internal/front/diagnose"
 	"rmq/internal/front/overview"
+	"rmq/internal/replica/status"
 	"rmq/internal/server/witness"
 	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
@@ -140,7 +141,7 @@ func askNode(ctx context.Context, t *tool, addr string) (replication.Status, err
 	if err != nil {
 		return replication.Status{}, fmt.Errorf("broker %s: %w", addr, err)
 	}
-	st, _, ok := replication.ParseInfo(info)
+	st, _, ok := status.ParseInfo(info)
 	if !ok {
 		return st, fmt.Errorf("broker %s does not tell of its log: it is one of Apache's, or older", addr)
 	}

@@ -19,31 +19,31 @@ import (
 
 // Parts of a store that Dump shows.
 const (
-	PartFiles      = "files"
-	PartManifest   = "manifest"
-	PartState      = "state"
-	PartCheckpoint = "checkpoint"
-	PartQueues     = "queues"
-	PartEntries    = "entries" // of consume queues
-	PartIndex      = "index"
-	PartKeys       = "keys"   // entries of the index
-	PartBroken     = "broken" // copies of what was cut out of the log
-	PartRecords    = "records"
+	partFiles      = "files"
+	partManifest   = "manifest"
+	partState      = "state"
+	partCheckpoint = "checkpoint"
+	partQueues     = "queues"
+	partEntries    = "entries" // of consume queues
+	partIndex      = "index"
+	partKeys       = "keys"   // entries of the index
+	partBroken     = "broken" // copies of what was cut out of the log
+	partRecords    = "records"
 )
 
 // Parts lists them, in the order in which they are shown.
 func Parts() []string {
 	return []string{
-		PartManifest,
-		PartState,
-		PartCheckpoint,
-		PartFiles,
-		PartQueues,
-		PartEntries,
-		PartIndex,
-		PartKeys,
-		PartBroken,
-		PartRecords,
+		partManifest,
+		partState,
+		partCheckpoint,
+		partFiles,
+		partQueues,
+		partEntries,
+		partIndex,
+		partKeys,
+		partBroken,
+		partRecords,
 	}
 }
 
@@ -80,11 +80,11 @@ type (
 	}
 	manifestLine struct {
 		Kind string `json:"kind"`
-		Manifest
+		manifestFields
 	}
 	stateLine struct {
 		Kind string `json:"kind"`
-		State
+		stateFields
 	}
 	queueLine struct {
 		Kind  string `json:"kind"`
@@ -174,10 +174,10 @@ type dumper struct {
 // The error comes from the file system, w or ctx, or names a part that does not exist.
 func (s *Store) Dump(ctx context.Context, w io.Writer, o DumpOptions) error {
 	if len(o.Parts) == 0 {
-		o.Parts = slices.DeleteFunc(Parts(), func(p string) bool { return p == PartFiles || p == PartEntries || p == PartKeys })
+		o.Parts = slices.DeleteFunc(Parts(), func(p string) bool { return p == partFiles || p == partEntries || p == partKeys })
 	}
 	if s.cut {
-		o.Parts = []string{PartBroken, PartRecords}
+		o.Parts = []string{partBroken, partRecords}
 	}
 	for _, p := range o.Parts {
 		if !slices.Contains(Parts(), p) {
@@ -209,16 +209,16 @@ func (s *Store) Dump(ctx context.Context, w io.Writer, o DumpOptions) error {
 // part writes one part of the dump. It returns errStop if the part has reached DumpOptions.Limit.
 func (d *dumper) part(ctx context.Context, p string) error {
 	switch p {
-	case PartManifest:
+	case partManifest:
 		return d.manifest()
-	case PartState:
+	case partState:
 		if st := d.s.state; st != nil {
 			return d.line(stateLine{"state", shownState(st)},
 				"state seq=%d start=%d flushed=%d dispatched=%d confirm=%d index-end=%d clean=%t last=%s boot=%s",
 				st.Seq, st.Start, st.Flushed, st.Dispatched, st.Confirm, st.IndexEnd,
 				st.Clean, when(st.LastTime), st.BootID)
 		}
-	case PartCheckpoint:
+	case partCheckpoint:
 		if p := d.s.page; d.s.checkpoint != nil {
 			line := checkpointLine{
 				Kind:          "checkpoint",
@@ -232,17 +232,17 @@ func (d *dumper) part(ctx context.Context, p string) error {
 			return d.line(line, "checkpoint log=%s queues=%s index=%s master-flushed=%d confirm=%d abort=%t",
 				when(p.Physic), when(p.Logics), when(p.Index), p.MasterFlushed, p.Confirm, d.s.aborted)
 		}
-	case PartFiles:
+	case partFiles:
 		return d.files(ctx)
-	case PartQueues, PartEntries:
-		return d.queues(ctx, p == PartEntries)
-	case PartIndex:
+	case partQueues, partEntries:
+		return d.queues(ctx, p == partEntries)
+	case partIndex:
 		return d.index()
-	case PartKeys:
+	case partKeys:
 		return d.keys(ctx)
-	case PartBroken:
+	case partBroken:
 		return d.broken(ctx)
-	case PartRecords:
+	case partRecords:
 		return d.records(ctx)
 	}
 	return nil
@@ -301,7 +301,7 @@ func (d *dumper) manifest() error {
 				"sizes from its files: segments=%d queue-files=%d slots=%d entries=%d",
 			o.SegmentBytes, o.QueueFileBytes, o.MaxHashSlots, o.MaxIndexEntries)
 	}
-	shown := Manifest{m.FormatVersion, m.Format, m.StoreUUID, m.Cluster, m.SegmentBytes, m.QueueFileBytes, m.MaxHashSlots, m.MaxIndexEntries}
+	shown := manifestFields{m.FormatVersion, m.Format, m.StoreUUID, m.Cluster, m.SegmentBytes, m.QueueFileBytes, m.MaxHashSlots, m.MaxIndexEntries}
 	return d.line(manifestLine{"manifest", shown},
 		"manifest format=%d uuid=%s cluster=%q segments=%d queue-files=%d slots=%d entries=%d",
 		m.FormatVersion, m.StoreUUID, m.Cluster, m.SegmentBytes, m.QueueFileBytes, m.MaxHashSlots, m.MaxIndexEntries)

@@ -17,25 +17,25 @@ const (
 
 // Kinds of findings.
 const (
-	KindFile    = "file"    // names, sizes and gaps of files, unexpected files
-	KindRecord  = "record"  // a record of the log: length, magic, checksum, position
-	KindOffset  = "offset"  // a queue offset in a record is not the next one
-	KindTime    = "time"    // a store time goes backwards
-	KindBlank   = "blank"   // the end of a segment
-	KindTail    = "tail"    // bytes after the last record
-	KindHole    = "hole"    // zeros between records
+	kindFile    = "file"    // names, sizes and gaps of files, unexpected files
+	kindRecord  = "record"  // a record of the log: length, magic, checksum, position
+	kindOffset  = "offset"  // a queue offset in a record is not the next one
+	kindTime    = "time"    // a store time goes backwards
+	kindBlank   = "blank"   // the end of a segment
+	kindTail    = "tail"    // bytes after the last record
+	kindHole    = "hole"    // zeros between records
 	KindEntry   = "entry"   // a queue entry disagrees with its record
 	KindMissing = "missing" // a record has no queue entry, or no key in the index
-	KindExtra   = "extra"   // a queue or index entry has no record
-	KindFiller  = "filler"  // entries before the first of a queue
+	kindExtra   = "extra"   // a queue or index entry has no record
+	kindFiller  = "filler"  // entries before the first of a queue
 	KindIndex   = "index"   // header, slots and chains of an index file
 	KindStamp   = "stamp"   // checkpoint, manifest, state
-	KindForeign = "foreign" // parts that are not checked
-	KindInUse   = "in-use"  // a process has the store open
-	KindUnclean = "unclean" // the last owner did not close the store
-	KindJournal = "journal" // our queue journal
-	KindLost    = "lost"    // fillers in the log, and queue entries of the records that they replace
-	KindDisk    = "disk"    // the disk cannot read a part of a file
+	kindForeign = "foreign" // parts that are not checked
+	kindInUse   = "in-use"  // a process has the store open
+	kindUnclean = "unclean" // the last owner did not close the store
+	kindJournal = "journal" // our queue journal
+	kindLost    = "lost"    // fillers in the log, and queue entries of the records that they replace
+	kindDisk    = "disk"    // the disk cannot read a part of a file
 	KindConfig  = "config"  // a file of metadata
 )
 

@@ -34,11 +34,11 @@ func (s *Store) loadIndexes() error {
 	for _, e := range entries {
 		name := path.Join(s.o.IndexDir, e.Name())
 		if e.IsDir() || len(strings.Trim(e.Name(), "0123456789")) > 0 {
-			s.complain(Note, KindFile, name, "unexpected file: the name is not a time, and brokers leave it alone")
+			s.complain(Note, kindFile, name, "unexpected file: the name is not a time, and brokers leave it alone")
 			continue
 		}
 		if len(e.Name()) != 17 {
-			s.complain(Note, KindFile, name, "the name is not a time of 17 digits")
+			s.complain(Note, kindFile, name, "the name is not a time of 17 digits")
 		}
 		st, err := s.o.FS.Stat(name)
 		if err != nil {
@@ -64,7 +64,7 @@ func (s *Store) loadIndexes() error {
 	size := format.IndexFileBytes(o.MaxHashSlots, o.MaxIndexEntries)
 	for _, f := range s.indexes {
 		if f.size != size {
-			s.complain(Fault, KindFile, f.path, "has %d bytes where index files have %d", f.size, size)
+			s.complain(Fault, kindFile, f.path, "has %d bytes where index files have %d", f.size, size)
 		}
 	}
 	return nil
@@ -462,7 +462,7 @@ func (x *indexCheck) step() error {
 // extra returns a fault about the current entry.
 func (x *indexCheck) extra(text string) Finding {
 	c := x.c
-	return aboutByte(Fault, KindExtra, c.file.path, c.entryPos(c.n), c.e.Offset, "index entry %d %s", c.n, text)
+	return aboutByte(Fault, kindExtra, c.file.path, c.entryPos(c.n), c.e.Offset, "index entry %d %s", c.n, text)
 }
 
 // time checks the times in header and entry against a record.
@@ -549,7 +549,7 @@ func (x *indexCheck) finish(end int64) error {
 		}
 	}
 	if n > 8 {
-		x.c.add(aboutFile(sev, KindExtra, x.c.s.o.IndexDir, positionless,
+		x.c.add(aboutFile(sev, kindExtra, x.c.s.o.IndexDir, positionless,
 			"%d index entries in all stand for positions after the end of the log", n))
 	}
 	return nil

@@ -365,7 +365,7 @@ func (l *lostEntries) add(n int64, e format.CQEntry) {
 
 func (l *lostEntries) report() {
 	if l.to > l.from {
-		l.c.finding(l.v, Note, KindLost, l.from, positionless,
+		l.c.finding(l.v, Note, kindLost, l.from, positionless,
 			"stands for a lost message, and %d in all up to entry %d", l.to-l.from, l.to-1)
 	}
 	l.from = l.to
@@ -538,7 +538,7 @@ func (c *queueChecks) before(q *queueCheck, v *queueView) error {
 			}
 			if text != "" {
 				wrong++
-				c.finding(v, Fault, KindFiller, n, positionless, "%s", text)
+				c.finding(v, Fault, kindFiller, n, positionless, "%s", text)
 			}
 			if !e.IsFiller() {
 				last = e.Offset
@@ -613,13 +613,13 @@ func (c *queueChecks) after(k queueKey, end int64) error {
 		}
 		// The first four are reported one by one, the rest in one finding below.
 		if extra <= 4 {
-			c.finding(v, sev, KindExtra, n, e.Offset, "%s", text)
+			c.finding(v, sev, kindExtra, n, e.Offset, "%s", text)
 		}
 		return nil
 	}
 	err = v.entries(q.next, to, check)
 	if extra > 4 {
-		c.finding(v, worst, KindExtra, to-1, positionless, "is the last of %d without a record", extra)
+		c.finding(v, worst, kindExtra, to-1, positionless, "is the last of %d without a record", extra)
 	}
 	return err
 }

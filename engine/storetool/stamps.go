@@ -19,8 +19,8 @@ import (
 	"rmq/internal/disk/format"
 )
 
-// Manifest is the content of <root>/rmq/manifest. A store of Apache RocketMQ has none.
-type Manifest struct {
+// manifestFields is the content of <root>/rmq/manifest. A store of Apache RocketMQ has none.
+type manifestFields struct {
 	FormatVersion   int    `json:"formatVersion"`
 	Format          string `json:"format,omitempty"` // of the log, "": plain
 	StoreUUID       string `json:"storeUuid"`
@@ -31,8 +31,8 @@ type Manifest struct {
 	MaxIndexEntries int32  `json:"maxIndexEntries"`
 }
 
-// State is the content of <root>/rmq/state, which records the progress of the store.
-type State struct {
+// stateFields is the content of <root>/rmq/state, which records the progress of the store.
+type stateFields struct {
 	Seq           int64  `json:"seq"`
 	Start         int64  `json:"start"`
 	Flushed       int64  `json:"flushed"`
@@ -58,7 +58,7 @@ type State struct {
 }
 
 // shownState returns the members of st that a dump shows.
-func shownState(st *layout.StoreState) (shown State) {
+func shownState(st *layout.StoreState) (shown stateFields) {
 	// Both types have the names and types of the file, so neither call can fail.
 	b, _ := json.Marshal(st)
 	_ = json.Unmarshal(b, &shown)

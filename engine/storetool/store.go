@@ -205,12 +205,12 @@ func (s *Store) complain(sev Severity, kind, name string, text string, args ...a
 func (s *Store) fileQueue(dir string) (files []file, err error) {
 	err = disk.EachEntry(s.o.FS, dir, func(e fs.DirEntry, name string) error {
 		if e.IsDir() {
-			s.complain(Note, KindFile, name, "a directory among the files of a queue: 4.9 does not start on it")
+			s.complain(Note, kindFile, name, "a directory among the files of a queue: 4.9 does not start on it")
 			return nil
 		}
 		start, err := format.ParseFileName(e.Name())
 		if err != nil {
-			s.complain(Fault, KindFile, name,
+			s.complain(Fault, kindFile, name,
 				"unexpected file: the name is not an offset of 20 digits, and a broker does not start on it")
 			return nil //nolint:nilerr // it is a finding
 		}
@@ -262,17 +262,17 @@ func (s *Store) loadSegments() error {
 	for i, f := range files {
 		switch {
 		case f.size == 0 && i == len(files)-1:
-			s.complain(Note, KindFile, f.path, "the last segment is empty: 5.x removes it at its next start")
+			s.complain(Note, kindFile, f.path, "the last segment is empty: 5.x removes it at its next start")
 		case f.size != size:
-			s.complain(Fault, KindFile, f.path,
+			s.complain(Fault, kindFile, f.path,
 				"has %d bytes where segments have %d: a broker does not start on it", f.size, size)
 		}
 		if f.start%size != 0 {
-			s.complain(Fault, KindFile, f.path,
+			s.complain(Fault, kindFile, f.path,
 				"begins at %d, which is not a multiple of the segment size %d", f.start, size)
 		}
 		if i > 0 && f.start != files[i-1].start+size {
-			s.complain(Fault, KindFile, f.path, "does not follow %s: segments from %d to %d are missing",
+			s.complain(Fault, kindFile, f.path, "does not follow %s: segments from %d to %d are missing",
 				files[i-1].name(), files[i-1].start+size, f.start)
 		}
 		// Of two segments that overlap, the earlier one counts.
@@ -341,7 +341,7 @@ func (s *Store) dropUndone(q *queueFiles) error {
 	}
 
 	for _, f := range q.files[:run] {
-		s.complain(Note, KindFile, f.path,
+		s.complain(Note, kindFile, f.path,
 			"its messages have expired: a power cut has undone its removal, and the broker removes it again")
 	}
 	q.files = q.files[run:]
@@ -361,7 +361,7 @@ func (s *Store) loadQueues() error {
 	for _, t := range topics {
 		dir := path.Join(s.o.QueueDir, t.Name())
 		if !t.IsDir() {
-			s.complain(Fault, KindFile, dir, "unexpected file: only directories of topics belong here")
+			s.complain(Fault, kindFile, dir, "unexpected file: only directories of topics belong here")
 			continue
 		}
 		ids, err := disk.ReadDirOrNone(s.o.FS, dir)
@@ -373,7 +373,7 @@ func (s *Store) loadQueues() error {
 			id, err := strconv.ParseInt(e.Name(), 10, 32)
 			isID := err == nil && id >= 0 && strconv.FormatInt(id, 10) == e.Name()
 			if !isID || !e.IsDir() {
-				s.complain(Fault, KindFile, name,
+				s.complain(Fault, kindFile, name,
 					"unexpected file: only directories of queues belong here, and a broker does not start on it")
 				continue
 			}
@@ -418,15 +418,15 @@ func (s *Store) loadQueues() error {
 				sev = Note // made, not yet sized, when the broker was killed
 			}
 			if f.size != size {
-				s.complain(sev, KindFile, f.path,
+				s.complain(sev, kindFile, f.path,
 					"has %d bytes where queue files have %d: a broker does not start on it", f.size, size)
 			}
 			if f.start%size != 0 {
-				s.complain(Fault, KindFile, f.path,
+				s.complain(Fault, kindFile, f.path,
 					"begins at %d, which is not a multiple of the file size %d", f.start, size)
 			}
 			if i > 0 && f.start != q.files[i-1].start+size {
-				s.complain(Fault, KindFile, f.path, "does not follow %s: files from %d to %d are missing",
+				s.complain(Fault, kindFile, f.path, "does not follow %s: files from %d to %d are missing",
 					q.files[i-1].name(), q.files[i-1].start+size, f.start)
 			}
 		}
@@ -451,7 +451,7 @@ func (s *Store) loadForeign() error {
 		case "batchconsumequeue", "consumequeue_ext", "compaction":
 			// An empty directory has nothing to check.
 			if used, err := disk.ReadDirOrNone(s.o.FS, name); err != nil || len(used) > 0 {
-				s.complain(Note, KindForeign, name, "is not checked")
+				s.complain(Note, kindForeign, name, "is not checked")
 			}
 		}
 	}
@@ -460,15 +460,15 @@ func (s *Store) loadForeign() error {
 	return disk.EachEntry(s.o.FS, s.o.QueueDir, func(e fs.DirEntry, name string) error {
 		switch {
 		case e.Name() == "CURRENT" && !e.IsDir():
-			s.complain(Note, KindForeign, name, "a RocksDB consume queue is not checked")
+			s.complain(Note, kindForeign, name, "a RocksDB consume queue is not checked")
 		case layout.IsLightQueue(shape, e):
-			s.complain(Note, KindForeign, name, "the light queue is checked only for its files")
+			s.complain(Note, kindForeign, name, "the light queue is checked only for its files")
 		}
 		return nil
 	})
 }
 
-// RefuseForeign returns an [*engine.RefusedError] if the store has queues of a kind that the engine does not maintain.
+// RefuseForeign returns an error if the store has queues of a kind that the engine does not maintain.
 func (s *Store) RefuseForeign() error {
 	return layout.RefuseForeign(s.shape())
 }

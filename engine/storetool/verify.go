@@ -109,7 +109,7 @@ func (s *Store) Verify(ctx context.Context, o VerifyOptions) (*Report, error) {
 	}
 	v.against(t)
 	for _, name := range s.disk.files() {
-		v.add(aboutByte(Fault, KindDisk, name, s.disk.bad[name], positionless,
+		v.add(aboutByte(Fault, kindDisk, name, s.disk.bad[name], positionless,
 			"the disk cannot read it: its bad pages count as zeros here"))
 	}
 	return v.r, nil
@@ -141,7 +141,7 @@ func (v *verifier) record(pos int64, raw []byte, r *message.Record) error {
 	v.r.Records++
 	v.endsLost = false
 	if r.StoreTimestamp < v.last && v.r.Records > 1 {
-		v.at(Note, KindTime, pos, "store time %d is before that of the record before, %d: the clock was set back",
+		v.at(Note, kindTime, pos, "store time %d is before that of the record before, %d: the clock was set back",
 			r.StoreTimestamp, v.last)
 	}
 	v.last = r.StoreTimestamp
@@ -149,9 +149,9 @@ func (v *verifier) record(pos int64, raw []byte, r *message.Record) error {
 	// Only a record that takes a place in an ordinary queue has an entry to compare.
 	switch {
 	case r.SysFlag.Has(message.FlagInnerBatch):
-		v.at(Note, KindForeign, pos, "an inner batch, whose queue is not checked")
+		v.at(Note, kindForeign, pos, "an inner batch, whose queue is not checked")
 	case r.SysFlag.ConsumesOffset() && !nameable(r.Topic, r.QueueID):
-		v.at(Note, KindRecord, pos, "no directory can be named for queue %q/%d: the record is in no queue",
+		v.at(Note, kindRecord, pos, "no directory can be named for queue %q/%d: the record is in no queue",
 			r.Topic, r.QueueID)
 	case r.SysFlag.ConsumesOffset() && v.queues.replaced(r):
 	case r.SysFlag.ConsumesOffset():
@@ -165,11 +165,11 @@ func (v *verifier) record(pos int64, raw []byte, r *message.Record) error {
 			return err
 		}
 		if !ok {
-			v.at(Fault, KindOffset, pos, "queue offset is %d where %s/%d continues at %d",
+			v.at(Fault, kindOffset, pos, "queue offset is %d where %s/%d continues at %d",
 				r.QueueOffset, r.Topic, r.QueueID, want)
 		}
 	case r.QueueOffset != 0:
-		v.at(Note, KindOffset, pos, "a prepared or rolled-back record has queue offset %d", r.QueueOffset)
+		v.at(Note, kindOffset, pos, "a prepared or rolled-back record has queue offset %d", r.QueueOffset)
 	}
 	return v.index.record(pos, r)
 }
@@ -177,7 +177,7 @@ func (v *verifier) record(pos int64, raw []byte, r *message.Record) error {
 // reportFilled reports the fillers that the walk has passed last.
 func (v *verifier) reportFilled() {
 	if x := v.filled; x.to > x.from {
-		v.at(Note, KindLost, x.from, "fillers replace the lost records in the %d bytes up to %d", x.to-x.from, x.to)
+		v.at(Note, kindLost, x.from, "fillers replace the lost records in the %d bytes up to %d", x.to-x.from, x.to)
 	}
 	v.filled.from = v.filled.to
 }
@@ -185,16 +185,16 @@ func (v *verifier) reportFilled() {
 // changed reports records that differ from rmq/sums.
 func (v *verifier) changed(x span, exact bool) {
 	if exact {
-		v.at(Fault, KindRecord, x.from, "%v", errChanged)
+		v.at(Fault, kindRecord, x.from, "%v", errChanged)
 	} else {
-		v.at(Fault, KindRecord, x.from, "several records up to %d differ from their checksum in rmq/sums", x.to)
+		v.at(Fault, kindRecord, x.from, "several records up to %d differ from their checksum in rmq/sums", x.to)
 	}
 }
 
 // blank checks that a blank of size bytes fills the rest of its segment, which has left bytes.
 func (v *verifier) blank(pos, size, left int64) error {
 	if size != left {
-		v.at(Fault, KindBlank, pos, "the blank record says that %d bytes are left, there are %d", size, left)
+		v.at(Fault, kindBlank, pos, "the blank record says that %d bytes are left, there are %d", size, left)
 	}
 	v.queues.voids.addBlank(pos, left)
 	v.endsLost = true
@@ -204,9 +204,9 @@ func (v *verifier) blank(pos, size, left int64) error {
 // damage reports a range without records between good ones, and passes it on to the checks of the queues.
 func (v *verifier) damage(d damage) error {
 	v.r.Damaged += d.to - d.from
-	kind := KindRecord
+	kind := kindRecord
 	if d.zeros {
-		kind = KindHole
+		kind = kindHole
 	}
 	v.at(Fault, kind, d.from,
 		"%v: no record in the %d bytes up to %d, where good ones resume",
@@ -230,7 +230,7 @@ func (v *verifier) tail(t tail) {
 		sev = Note
 		why = "; a broker was killed, and the next start truncates it"
 	}
-	v.at(sev, KindTail, t.end, "%v: %d bytes up to %d after the last record are not zeros%s",
+	v.at(sev, kindTail, t.end, "%v: %d bytes up to %d after the last record are not zeros%s",
 		t.err, t.used-t.end, t.used, why)
 }
 
@@ -243,7 +243,7 @@ func (v *verifier) stamp(sev Severity, kind, name string, text string, args ...a
 func (v *verifier) stamps() {
 	s := v.s
 	if s.holder != 0 {
-		v.stamp(Note, KindInUse, "lock",
+		v.stamp(Note, kindInUse, "lock",
 			"process %d has the store open: what it is writing may look like corruption", s.holder)
 	}
 	if s.manifestErr != nil {
@@ -266,11 +266,11 @@ func (v *verifier) stamps() {
 		v.stamp(Fault, KindStamp, "rmq/"+layout.Offsets, "it is corrupt: the next start writes it again")
 	}
 	if x := s.gone(); x.to > 0 {
-		v.stamp(Fault, KindFile, "rmq/state", "the segments from %d to %d are missing, and retention has not removed them",
+		v.stamp(Fault, kindFile, "rmq/state", "the segments from %d to %d are missing, and retention has not removed them",
 			x.from, x.to)
 	}
 	if s.aborted {
-		v.stamp(Note, KindUnclean, "abort",
+		v.stamp(Note, kindUnclean, "abort",
 			"the last owner did not close the store: the next start replays some of the log")
 	}
 
@@ -309,7 +309,7 @@ func (v *verifier) stamps() {
 		if s.journalErr != errNoJournal { //nolint:errorlint // comes unwrapped
 			sev = Fault
 		}
-		v.stamp(sev, KindJournal, "rmq/queues.journal",
+		v.stamp(sev, kindJournal, "rmq/queues.journal",
 			"%v: the next start rebuilds it from queue files and log", s.journalErr)
 	}
 }

@@ -234,7 +234,7 @@ func TestTopicAndConsumeStats(t *testing.T) {
 	var span codec.ConsumeTimeSpanBody
 	p.ask(request(codec.RequestQueryConsumeTimeSpan, "topic", "T", "group", "G"), &span)
 	require.Len(t, span.ConsumeTimeSpanSet, 3)
-	require.Equal(t, protocol.QueueTimeSpan{MessageQueue: q(0), MinTimeStamp: -1, MaxTimeStamp: -1, ConsumeTimeStamp: -1}, span.ConsumeTimeSpanSet[0])
+	require.Equal(t, codec.QueueTimeSpan{MessageQueue: q(0), MinTimeStamp: -1, MaxTimeStamp: -1, ConsumeTimeStamp: -1}, span.ConsumeTimeSpanSet[0])
 	s := span.ConsumeTimeSpanSet[1]
 	require.Equal(t, []int64{first, last, second}, []int64{s.MinTimeStamp, s.MaxTimeStamp, s.ConsumeTimeStamp})
 	require.GreaterOrEqual(t, s.DelayTime, int64(0))
@@ -304,18 +304,18 @@ func TestGroups(t *testing.T) {
 	p.ask(request(codec.RequestGetAllSubscriptionGroupConfig, "groupSeq", "2", "maxGroupNum", "3"), &all)
 	require.Len(t, all.SubscriptionGroupTable, 3)
 
-	forbid := func(readable string) protocol.GroupForbidden {
+	forbid := func(readable string) codec.GroupForbidden {
 		req := request(codec.RequestUpdateAndGetGroupForbidden, "group", "g", "topic", "T")
 		if readable != "" {
 			req.Add("readable", readable)
 		}
-		var f protocol.GroupForbidden
+		var f codec.GroupForbidden
 		p.ask(req, &f)
 		return f
 	}
 	require.True(t, forbid("").Readable)
 	require.False(t, forbid("false").Readable)
-	require.Equal(t, protocol.GroupForbidden{Group: "g", Topic: "T"}, forbid(""))
+	require.Equal(t, codec.GroupForbidden{Group: "g", Topic: "T"}, forbid(""))
 	p.send("T", 0, "x")
 	p.dispatched()
 	p.beat("c", "g", "T")
@@ -357,7 +357,7 @@ func TestConnections(t *testing.T) {
 	p.beat("c", "G", "T")
 	var consumers protocol.ConsumerConnection
 	p.ask(request(codec.RequestGetConsumerConnectionList, "consumerGroup", "G"), &consumers)
-	require.Equal(t, []protocol.Connection{{ClientID: "c", ClientAddr: addr, Language: protocol.Go, Version: codec.Version}}, consumers.ConnectionSet)
+	require.Equal(t, []protocol.Connection{{ClientID: "c", ClientAddr: addr, Language: "GO", Version: codec.Version}}, consumers.ConnectionSet)
 	require.Equal(t, []string{"CONSUME_PASSIVELY", "CLUSTERING", "CONSUME_FROM_LAST_OFFSET", "*"},
 		[]string{consumers.ConsumeType, consumers.MessageModel, consumers.ConsumeFromWhere, consumers.SubscriptionTable["T"].SubString})
 	var producers protocol.ProducerConnection

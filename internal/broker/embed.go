@@ -13,12 +13,6 @@ import (
 	"rmq/internal/broker/core/rpc"
 )
 
-// ServeConn serves a connection made within the process, as if a client had connected to listenPort. It closes conn
-// in any case.
-func (b *Broker) ServeConn(conn net.Conn) error {
-	return b.mux.Server.ServeInProcess(conn, rpc.ListenerMain)
-}
-
 // Connect returns a remoting connection to this broker within the process, for a front end with another protocol. Access
 // control judges its requests by from, the address of the client. The front end must enforce TLS itself.
 func (b *Broker) Connect(from net.Addr) (net.Conn, error) {

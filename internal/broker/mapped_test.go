@@ -6,6 +6,8 @@ import (
 	"io"
 	"net"
 	"os"
+	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -16,6 +18,7 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/broker/core/tables"
+	"rmq/internal/disk/format"
 	"rmq/internal/replica/ha"
 	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
@@ -41,10 +44,10 @@ func TestSlowClientBesideRepair(t *testing.T) {
 			const pulls = 6
 			// Metadata pins its segment until the log has grown by another one.
 			p, store := startWithBacklog(t, 85, "readMode="+mode)
-			first, err := store.ReadRaw(0, 1, engine.UptoWritten)
+			segment := filepath.Join(store.Options().CommitLogDir, format.FileName(0))
+			file, err := os.Stat(segment)
 			require.NoError(t, err)
-			segment := first.Range.File
-			first.Release()
+			require.True(t, isOpen(t, file))
 
 			conn, err := net.Dial("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(p.b.env.Conf().ListenPort)))
 			require.NoError(t, err)
@@ -65,11 +68,10 @@ func TestSlowClientBesideRepair(t *testing.T) {
 			for _, e := range entries {
 				require.NoError(t, store.Mend(e.Offset+1000, []byte("changed")))
 			}
-			require.NoError(t, os.Chtimes(segment.Path(), time.Time{}, time.Now().AddDate(-1, 0, 0)))
+			require.NoError(t, os.Chtimes(segment, time.Time{}, time.Now().AddDate(-1, 0, 0)))
 			require.Eventually(t, func() bool {
 				store.DeleteExpired()
-				_, err := segment.File().Stat()
-				return err != nil
+				return !isOpen(t, file)
 			}, time.Minute, time.Millisecond, "the segment is still open")
 
 			for range pulls {
@@ -109,4 +111,14 @@ func TestPopBesideRepair(t *testing.T) {
 	got := p.pop(popRequest("g", "T", time.Minute, time.Minute))
 	require.Len(t, got, 3)
 	require.Zero(t, got[0].times)
+}
+
+// isOpen reports whether this process has a descriptor of a file.
+func isOpen(t *testing.T, file os.FileInfo) bool {
+	all, err := filepath.Glob("/dev/fd/*")
+	require.NoError(t, err)
+	return slices.ContainsFunc(all, func(name string) bool {
+		open, err := os.Stat(name)
+		return err == nil && os.SameFile(open, file)
+	})
 }

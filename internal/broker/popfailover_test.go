@@ -2,9 +2,11 @@ package broker
 
 import (
 	"errors"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/broker/addon/receive"
@@ -69,8 +71,29 @@ func TestPopAcrossResignation(t *testing.T) {
 	p, clock := startPopping(t, 16, 1)
 	replaceSaves(p.b, func() error {
 		clock.move(time.Second)
-		p.b.receive.Lead(p.b.lead.Term())
+		p.b.receive.Lead(p.b.lead.Begin(p.b.lead.Role()))
 		return nil
+	})
+	p.require(p.call(popRequest("g", "t", time.Hour, 0)), protocol.ResponseServiceNotAvailable)
+}
+
+// Proves the same for a new term that begins while the pop takes its messages, before its save.
+func TestPopBeforeResignation(t *testing.T) {
+	p, clock := startPopping(t, 16, 1)
+	require.Len(t, p.pop(popRequest("g", "t", time.Hour, 0)), 1)
+	p.send("t", 0, "next")
+	p.dispatched()
+	q := p.b.receive.Pops.Table.Find(pop.Key{Group: "g", Topic: "t"})
+	until(t, "the first pop has ended", func() bool { return !p.b.receive.Popping() })
+
+	q.Turn.Lock()
+	var replacing sync.WaitGroup
+	defer replacing.Wait()
+	replacing.Go(func() {
+		defer q.Turn.Unlock()
+		assert.Eventually(t, p.b.receive.Popping, eventually, time.Millisecond)
+		clock.move(time.Second)
+		p.b.receive.Lead(p.b.lead.Begin(p.b.lead.Role()))
 	})
 	p.require(p.call(popRequest("g", "t", time.Hour, 0)), protocol.ResponseServiceNotAvailable)
 }

@@ -171,7 +171,7 @@ func TestResetByClients(t *testing.T) {
 	dial(t, b, b.env.Conf().ListenPort, java).beat("java", "G", "T")
 	q := dial(t, b, b.env.Conf().ListenPort, cpp)
 	beat := withBody(request(codec.RequestHeartBeat), codec.HeartbeatData{ClientID: "cpp", ConsumerDataSet: []codec.ConsumerData{{GroupName: "G"}}})
-	beat.Language = protocol.CPP
+	beat.Language = codec.CPP
 	q.ask(beat, nil)
 
 	mq := protocol.MessageQueue{Topic: "T", BrokerName: "broker-a"}

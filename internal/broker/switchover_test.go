@@ -33,7 +33,7 @@ func switchOver(t *testing.T, master, slave *Broker) {
 
 // fromJava gives a request the language of Apache's Java client.
 func fromJava(req *codec.Command) *codec.Command {
-	req.Language = protocol.Java
+	req.Language = codec.Java
 	return req
 }
 

@@ -24,10 +24,10 @@ import (
 	"rmq/internal/broker/core/tablelog"
 	"rmq/internal/broker/core/tables"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/replica/control"
 	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
-	"rmq/replication"
 )
 
 // lazyBroker is a broker whose log is synced when the test asks for it, as between two periodic flushes of ASYNC_FLUSH.
@@ -397,7 +397,7 @@ func TestPromotionRenewsTables(t *testing.T) {
 	require.Eventually(t, func() bool { return slave.Offsets.Offsets("G", "T") != nil }, eventually, time.Millisecond)
 
 	cutOff.Store(true)
-	report, err := slave.store.Backend.(replication.Promoter).Promote(t.Context(), true)
+	report, err := slave.store.Backend.(control.Promoter).Promote(t.Context(), true)
 	cutOff.Store(false)
 	require.NoError(t, err)
 	require.Eventually(t, func() bool {

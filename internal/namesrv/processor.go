@@ -301,7 +301,7 @@ func (n *NameServer) routeInfo(
 	followsLeader := h.FollowsLeader != nil && *h.FollowsLeader
 	if route.OrderTopicConf == "" && *peerOf(c) != aTool && !followsLeader {
 		n.routes.addWays(h.Topic, &route)
-		if req.Language == protocol.Go {
+		if req.Language == codec.Go {
 			onlyWays(&route)
 		}
 	}

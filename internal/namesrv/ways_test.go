@@ -144,7 +144,7 @@ func TestWaysByPeer(t *testing.T) {
 	call(t, tool, request(codec.RequestGetBrokerClusterInfo, ""))
 	ask := request(codec.RequestGetRouteInfoByTopic, "", "topic", "A")
 	require.NotContains(t, string(call(t, tool, ask.Clone()).Body), "~1~a")
-	writable := func(by protocol.Language) (names []string) {
+	writable := func(by codec.Language) (names []string) {
 		req := ask.Clone()
 		req.Language = by
 		var r protocol.TopicRouteData
@@ -156,8 +156,8 @@ func TestWaysByPeer(t *testing.T) {
 		}
 		return names
 	}
-	require.Equal(t, []string{"a", "~1~a", "~2~a"}, writable(protocol.Java))
-	require.Equal(t, []string{"~1~a", "~2~a"}, writable(protocol.Go))
+	require.Equal(t, []string{"a", "~1~a", "~2~a"}, writable(codec.Java))
+	require.Equal(t, []string{"~1~a", "~2~a"}, writable(codec.Go))
 }
 
 // Proves that a producer which takes a queue by a key takes the same one with ways and without, whatever brokers there

@@ -2,11 +2,11 @@ package protocol
 
 // Connection is a live client (org.apache.rocketmq.remoting.protocol.body.Connection).
 type Connection struct {
-	ClientID   string   `json:"clientId"`
-	ClientAddr string   `json:"clientAddr"` // "ip:port"
-	Language   Language `json:"language"`
-	Version    int32    `json:"version"`
-	Protocol   string   `json:"protocol,omitempty"` // see [ExtProtocol]
+	ClientID   string `json:"clientId"`
+	ClientAddr string `json:"clientAddr"` // "ip:port"
+	Language   string `json:"language"`   // such as JAVA
+	Version    int32  `json:"version"`
+	Protocol   string `json:"protocol,omitempty"` // see [ExtProtocol]
 }
 
 // ConsumerConnection is the body of GET_CONSUMER_CONNECTION_LIST.
@@ -21,13 +21,6 @@ type ConsumerConnection struct {
 // ProducerConnection is the body of GET_PRODUCER_CONNECTION_LIST.
 type ProducerConnection struct {
 	ConnectionSet []Connection `json:"connectionSet"`
-}
-
-// GroupForbidden is the body of UPDATE_AND_GET_GROUP_FORBIDDEN.
-type GroupForbidden struct {
-	Topic    string `json:"topic"`
-	Group    string `json:"group"`
-	Readable bool   `json:"readable"`
 }
 
 // OffsetWrapper is the progress of a group in one queue.
@@ -51,25 +44,6 @@ type OffsetWrapper struct {
 type ConsumeStats struct {
 	OffsetTable map[MessageQueue]OffsetWrapper `json:"offsetTable"`
 	ConsumeTPS  float64                        `json:"consumeTps"`
-}
-
-// QueueTimeSpan is the stretch of time that one queue holds (QueueTimeSpan), in ms.
-type QueueTimeSpan struct {
-	MessageQueue     MessageQueue `json:"messageQueue"`
-	MinTimeStamp     int64        `json:"minTimeStamp"`
-	MaxTimeStamp     int64        `json:"maxTimeStamp"`
-	ConsumeTimeStamp int64        `json:"consumeTimeStamp"`
-	DelayTime        int64        `json:"delayTime"`
-}
-
-// ConsumeMessageDirectlyResult is the body of CONSUME_MESSAGE_DIRECTLY. A number for ConsumeResult, as Go
-// clients send it, is the place of the name in Java's list.
-type ConsumeMessageDirectlyResult struct {
-	Order          bool     `json:"order"`
-	AutoCommit     bool     `json:"autoCommit"`
-	ConsumeResult  CMResult `json:"consumeResult"`
-	Remark         string   `json:"remark,omitempty"`
-	SpentTimeMills int64    `json:"spentTimeMills"`
 }
 
 // PromoteResponse reports a promotion.

@@ -14,13 +14,11 @@ const (
 	ResponseSystemError                   ResponseCode = 1    // SYSTEM_ERROR
 	ResponseSystemBusy                    ResponseCode = 2    // SYSTEM_BUSY
 	ResponseRequestCodeNotSupported       ResponseCode = 3    // REQUEST_CODE_NOT_SUPPORTED
-	ResponseTransactionFailed             ResponseCode = 4    // TRANSACTION_FAILED
 	ResponseFlushDiskTimeout              ResponseCode = 10   // FLUSH_DISK_TIMEOUT
 	ResponseSlaveNotAvailable             ResponseCode = 11   // SLAVE_NOT_AVAILABLE
 	ResponseFlushSlaveTimeout             ResponseCode = 12   // FLUSH_SLAVE_TIMEOUT
 	ResponseMessageIllegal                ResponseCode = 13   // MESSAGE_ILLEGAL
 	ResponseServiceNotAvailable           ResponseCode = 14   // SERVICE_NOT_AVAILABLE
-	ResponseVersionNotSupported           ResponseCode = 15   // VERSION_NOT_SUPPORTED
 	ResponseNoPermission                  ResponseCode = 16   // NO_PERMISSION
 	ResponseTopicNotExist                 ResponseCode = 17   // TOPIC_NOT_EXIST
 	ResponseTopicExistAlready             ResponseCode = 18   // TOPIC_EXIST_ALREADY
@@ -40,11 +38,7 @@ const (
 	ResponseNoMessage                     ResponseCode = 208  // NO_MESSAGE
 	ResponsePollingFull                   ResponseCode = 209  // POLLING_FULL
 	ResponsePollingTimeout                ResponseCode = 210  // POLLING_TIMEOUT
-	ResponseBrokerNotExist                ResponseCode = 211  // BROKER_NOT_EXIST
-	ResponseBrokerDispatchNotComplete     ResponseCode = 212  // BROKER_DISPATCH_NOT_COMPLETE
-	ResponseBroadcastConsumption          ResponseCode = 213  // BROADCAST_CONSUMPTION
 	ResponseFlowControl                   ResponseCode = 215  // FLOW_CONTROL
-	ResponseNotLeaderForQueue             ResponseCode = 501  // NOT_LEADER_FOR_QUEUE
 	ResponseIllegalOperation              ResponseCode = 604  // ILLEGAL_OPERATION
 	ResponseGoAway                        ResponseCode = 1500 // GO_AWAY
 	ResponseLmqQuotaExceeded              ResponseCode = 2017 // LMQ_QUOTA_EXCEEDED
@@ -58,13 +52,13 @@ var responseCodeNames = map[ResponseCode]string{
 	ResponseSystemError:                   "SYSTEM_ERROR",
 	ResponseSystemBusy:                    "SYSTEM_BUSY",
 	ResponseRequestCodeNotSupported:       "REQUEST_CODE_NOT_SUPPORTED",
-	ResponseTransactionFailed:             "TRANSACTION_FAILED",
+	4:                                     "TRANSACTION_FAILED",
 	ResponseFlushDiskTimeout:              "FLUSH_DISK_TIMEOUT",
 	ResponseSlaveNotAvailable:             "SLAVE_NOT_AVAILABLE",
 	ResponseFlushSlaveTimeout:             "FLUSH_SLAVE_TIMEOUT",
 	ResponseMessageIllegal:                "MESSAGE_ILLEGAL",
 	ResponseServiceNotAvailable:           "SERVICE_NOT_AVAILABLE",
-	ResponseVersionNotSupported:           "VERSION_NOT_SUPPORTED",
+	15:                                    "VERSION_NOT_SUPPORTED",
 	ResponseNoPermission:                  "NO_PERMISSION",
 	ResponseTopicNotExist:                 "TOPIC_NOT_EXIST",
 	ResponseTopicExistAlready:             "TOPIC_EXIST_ALREADY",
@@ -90,11 +84,11 @@ var responseCodeNames = map[ResponseCode]string{
 	ResponseNoMessage:                     "NO_MESSAGE",
 	ResponsePollingFull:                   "POLLING_FULL",
 	ResponsePollingTimeout:                "POLLING_TIMEOUT",
-	ResponseBrokerNotExist:                "BROKER_NOT_EXIST",
-	ResponseBrokerDispatchNotComplete:     "BROKER_DISPATCH_NOT_COMPLETE",
-	ResponseBroadcastConsumption:          "BROADCAST_CONSUMPTION",
+	211:                                   "BROKER_NOT_EXIST",
+	212:                                   "BROKER_DISPATCH_NOT_COMPLETE",
+	213:                                   "BROADCAST_CONSUMPTION",
 	ResponseFlowControl:                   "FLOW_CONTROL",
-	ResponseNotLeaderForQueue:             "NOT_LEADER_FOR_QUEUE",
+	501:                                   "NOT_LEADER_FOR_QUEUE",
 	ResponseIllegalOperation:              "ILLEGAL_OPERATION",
 	ResponseGoAway:                        "GO_AWAY",
 	2000:                                  "CONTROLLER_FENCED_MASTER_EPOCH",

@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"cmp"
+	"encoding/json"
 	"strconv"
 )
 
@@ -90,32 +91,14 @@ type TopicQueueMappingInfo struct {
 	CurrIDMap   map[int32]int32 `json:"currIdMap"`
 }
 
-// LogicQueueMappingItem is one stretch of a logical queue (LogicQueueMappingItem).
-type LogicQueueMappingItem struct {
-	Gen         int32  `json:"gen"`
-	QueueID     int32  `json:"queueId"`
-	BrokerName  string `json:"bname"`
-	LogicOffset int64  `json:"logicOffset"`
-	StartOffset int64  `json:"startOffset"`
-	EndOffset   int64  `json:"endOffset"`
-	TimeOfStart int64  `json:"timeOfStart"`
-	TimeOfEnd   int64  `json:"timeOfEnd"`
-}
-
-// TopicQueueMappingDetail is [TopicQueueMappingInfo] with the stretches (TopicQueueMappingDetail).
-type TopicQueueMappingDetail struct {
-	TopicQueueMappingInfo
-	HostedQueues map[int32][]LogicQueueMappingItem `json:"hostedQueues"`
-}
-
 // TopicConfigWrapper is a broker's table of topics, as it registers it and as tools read it
 // (TopicConfigAndMappingSerializeWrapper; TopicConfigSerializeWrapper in 4.x).
 type TopicConfigWrapper struct {
-	TopicConfigTable           map[string]*TopicConfig             `json:"topicConfigTable"`
-	DataVersion                DataVersion                         `json:"dataVersion"`
-	MappingDataVersion         *DataVersion                        `json:"mappingDataVersion"`
-	TopicQueueMappingInfoMap   map[string]*TopicQueueMappingInfo   `json:"topicQueueMappingInfoMap"`
-	TopicQueueMappingDetailMap map[string]*TopicQueueMappingDetail `json:"topicQueueMappingDetailMap"`
+	TopicConfigTable           map[string]*TopicConfig           `json:"topicConfigTable"`
+	DataVersion                DataVersion                       `json:"dataVersion"`
+	MappingDataVersion         *DataVersion                      `json:"mappingDataVersion"`
+	TopicQueueMappingInfoMap   map[string]*TopicQueueMappingInfo `json:"topicQueueMappingInfoMap"`
+	TopicQueueMappingDetailMap map[string]json.RawMessage        `json:"topicQueueMappingDetailMap"`
 }
 
 // TopicOffset is the state of one queue (TopicOffset).

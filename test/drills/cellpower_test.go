@@ -14,6 +14,7 @@ import (
 
 	"rmq/internal/lab/fault"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/replica/status"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -89,7 +90,7 @@ func (x *trial) status(n *node) (replication.Status, bool) {
 	if err != nil {
 		return replication.Status{}, false
 	}
-	st, _, ok := replication.ParseInfo(info)
+	st, _, ok := status.ParseInfo(info)
 	return st, ok
 }
 

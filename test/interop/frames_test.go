@@ -109,7 +109,7 @@ func TestFramesBodies(t *testing.T) {
 		"SubscriptionGroupConfig": &protocol.SubscriptionGroupConfig{}, "TopicStatsTable": &protocol.TopicStatsTable{}, "ConsumeStats": &protocol.ConsumeStats{},
 		"ConsumeStatsList": &codec.ConsumeStatsList{}, "ResetOffsetBody": &codec.ResetOffsetBody{}, "GetConsumerStatusBody": &codec.ConsumerStatusBody{},
 		"ConsumerOffsetSerializeWrapper": &codec.ConsumerOffsetWrapper{}, "BrokerStatsData": &codec.BrokerStatsData{}, "ConsumerRunningInfo": &codec.ConsumerRunningInfo{},
-		"ConsumeMessageDirectlyResult": &protocol.ConsumeMessageDirectlyResult{}, "QueryConsumeTimeSpanBody": &codec.ConsumeTimeSpanBody{},
+		"ConsumeMessageDirectlyResult": &codec.ConsumeMessageDirectlyResult{}, "QueryConsumeTimeSpanBody": &codec.ConsumeTimeSpanBody{},
 		"QueryConsumeQueueResponseBody": &codec.QueryConsumeQueueBody{}, "GroupList": &codec.GroupList{},
 	}
 	for line, version := range frameLines {

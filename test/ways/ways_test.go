@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 	"rmq/replication/modes"
 )
@@ -156,7 +157,7 @@ func (c *cell) create(kind string) {
 	group.RetryMaxTimes = 1
 	group.ConsumeMessageOrderly = c.ordered
 	if c.lite != "" {
-		group.Attributes = map[string]string{"+" + protocol.AttrLiteTopic: c.stored(c.topic)}
+		group.Attributes = map[string]string{"+" + codec.AttrLiteTopic: c.stored(c.topic)}
 	}
 	attributes := ""
 	if kind != "" {

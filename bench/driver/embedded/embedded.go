@@ -52,6 +52,7 @@ func (d Driver) Open(ctx context.Context, c harness.Config) (harness.Session, er
 		return nil, err
 	}
 
+	times := sendtime.New()
 	o := engine.Options{
 		FS:           vfs.OS,
 		Dir:          c.Dir,
@@ -59,7 +60,7 @@ func (d Driver) Open(ctx context.Context, c harness.Config) (harness.Session, er
 		Write:        write,
 		SegmentBytes: c.SegmentBytes,
 		Events:       listener(c.Event),
-		Times:        sendtime.New(),
+		Times:        times,
 		Replicas:     engine.NoReplicas,
 		Scrub:        engine.ScrubOptions{Enabled: true}, // as in a broker
 	}
@@ -78,7 +79,7 @@ func (d Driver) Open(ctx context.Context, c harness.Config) (harness.Session, er
 
 	s := &session{
 		opts:   o,
-		times:  o.Times,
+		times:  times,
 		placed: placements{workers: int64(c.Workers)},
 		topics: c.Topics,
 		queues: c.Cell.Queues,
@@ -90,7 +91,7 @@ func (d Driver) Open(ctx context.Context, c harness.Config) (harness.Session, er
 			return nil, err
 		}
 		s.log = s.copies.lead
-		s.times = s.log.Options().Times
+		s.times, _ = s.log.Options().Times.(*sendtime.Recorder) // a raft leader has one of its own
 		return s, nil
 	}
 

@@ -15,6 +15,7 @@ import (
 	"rmq/internal/lab/repeat"
 	"rmq/internal/replica/ha"
 	"rmq/internal/replica/raftlog"
+	"rmq/internal/replica/status"
 	"rmq/internal/storeevents"
 	"rmq/replication"
 	"rmq/replication/modes"
@@ -91,8 +92,9 @@ func (c *copies) open(ctx context.Context, mode replication.Mode, n int, dir str
 		switch mode {
 		case replication.Raft:
 			// Any node may come to lead, so each keeps its events until they are asked for.
-			o.Times = sendtime.New()
-			o.Events = storeevents.Listener(o.Times.Event)
+			times := sendtime.New()
+			o.Times = times
+			o.Events = storeevents.Listener(times.Event)
 			node, err = raftlog.Open(ctx, raftlog.Options{
 				Engine:   o,
 				Group:    "bench",
@@ -174,8 +176,8 @@ func (c *copies) count() *harness.Replicas {
 	for _, p := range s.Peers {
 		r.LagBytes = max(r.LagBytes, p.LagBytes)
 	}
-	if t, ok := c.lead.(replication.Timed); ok {
-		t.Hops().Each(func(name string, h replication.Hop) {
+	if t, ok := c.lead.(status.Timed); ok {
+		t.Hops().Each(func(name string, h status.Hop) {
 			r.Hops = append(r.Hops, harness.ReplicaHop{
 				Name:  name,
 				Count: h.Count,

@@ -52,7 +52,7 @@ func (w *stopwatch) complete(a *engine.Append, ops ...*harness.Op) {
 	for _, op := range slices.Backward(ops) {
 		op.Err = a.Err
 		if timed {
-			op.CompleteTimed(&t, nil)
+			harness.CompleteTimed(op, &t, nil)
 		} else {
 			op.Complete()
 		}

@@ -23,7 +23,7 @@ type ackBatch struct {
 type ackRing struct {
 	marks   []*watermark.Mark     // Options.AckMarks: they must pass an append, as the local position must
 	verdict func(end int64) error // Options.Verdict; may be nil
-	times   *sendtime.Recorder    // Options.Times; may be nil
+	times   sendtime.BatchTimer   // Options.Times
 
 	mu      sync.Mutex // guards the next three fields; never held while Done runs
 	local   int64      // the written position, or the flushed one under sync flush

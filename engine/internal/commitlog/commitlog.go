@@ -17,6 +17,7 @@ import (
 	"rmq/internal/base/run"
 	"rmq/internal/base/steady"
 	"rmq/internal/base/watermark"
+	"rmq/internal/disk/sendtime"
 	"rmq/message"
 )
 
@@ -99,6 +100,9 @@ type CommitLog struct {
 
 // New returns a log without positions. Recovery sets them with startAt.
 func New(o *Options, files *mappedfile.MappedFileQueue, mapped *logmap.Cache, queues *queue.Table) *CommitLog {
+	if o.Times == nil {
+		o.Times = (*sendtime.Recorder)(nil) // it takes no times
+	}
 	l := &CommitLog{
 		o:         o,
 		Files:     files,

@@ -79,7 +79,7 @@ type Options struct {
 	Clock            func() time.Time
 	StoreClock       func() time.Time
 	ResetStoreTime   bool
-	Times            *sendtime.Recorder
+	Times            sendtime.BatchTimer
 	Logger           *slog.Logger
 
 	MaxRecordBytes int64

@@ -152,9 +152,6 @@ func Open(o Options) (*MappedFileQueue, error) {
 	return q, nil
 }
 
-// Dir returns the directory of the files.
-func (q *MappedFileQueue) Dir() string { return q.o.Dir }
-
 // Files returns a snapshot of the run, oldest first. A file in it may be retired at any time; [MappedFile.Acquire] then
 // fails.
 func (q *MappedFileQueue) Files() []*MappedFile {

@@ -102,11 +102,6 @@ func loadOffsetsFile(fsys vfs.FS, root string) (offsetsFile, error) {
 	return file, nil
 }
 
-// SaveQueueOffsets implements the function of that name in package engine.
-func SaveQueueOffsets(fsys vfs.FS, root string, list []QueueOffset) error {
-	return offsetsFile{Version: offsetsVersion, Queues: list}.save(fsys, root)
-}
-
 // AddQueueOffsets implements the function of that name in package engine.
 func AddQueueOffsets(fsys vfs.FS, root string, list []QueueOffset) error {
 	file, err := loadOffsetsFile(fsys, root)

@@ -10,7 +10,7 @@ import (
 
 // CompleteTimed is Complete for a message whose parts rmq has timed. way is that of its connection, or nil for an
 // engine in this process.
-func (o *Op) CompleteTimed(t *sendtime.Timing, way *sendtime.Way) {
+func CompleteTimed(o *Op, t *sendtime.Timing, way *sendtime.Way) {
 	c := o.owner.clock
 	o.acked = c.now()
 	o.parts = t.Parts

@@ -77,7 +77,7 @@ func TestTimingAllocatesNothing(t *testing.T) {
 	rec := newRecorder(true, newWindow(0, neverEnds), 0)
 	var way sendtime.Way
 	require.Zero(t, testing.AllocsPerRun(1000, func() {
-		op.CompleteTimed(&sendtime.Timing{Parts: sendtime.Parts{sendtime.Sync: 1}}, &way)
+		CompleteTimed(op, &sendtime.Timing{Parts: sendtime.Parts{sendtime.Sync: 1}}, &way)
 		rec.add(op.owner.take(), 0)
 	}))
 	require.True(t, rec.timed)

@@ -101,7 +101,7 @@ func (l *life) audit(ctx context.Context) (audited []*job, _ error) {
 			before = append(before, p.first)
 		}
 	}
-	outcomes := a.Outcomes(before[min(1, len(before)):])
+	outcomes := ledger.Outcomes(a, before[min(1, len(before)):])
 	last := outcomes[len(outcomes)-1]
 	if reorders {
 		last.Reordered = 0

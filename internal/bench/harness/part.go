@@ -707,7 +707,7 @@ func (p *partRun) verify(ctx context.Context, session Session) (*results.Verify,
 	case err != nil:
 		return nil, fmt.Errorf("verify: %w", err)
 	default:
-		v = a.Outcome()
+		v = ledger.Outcome(a)
 	}
 
 	if p.can.Reorders {

@@ -61,6 +61,14 @@ func New() *Recorder {
 	return &Recorder{now: Now, answered: -Pending}
 }
 
+// BatchTimer is the part of a [Recorder] that a log calls.
+type BatchTimer interface {
+	Taken(from, end int64)
+	Written()
+	Synced(pos int64)
+	Release(end, safe int64, replicated bool)
+}
+
 // Taken is called before the log writes a batch, whose sends are in [from, end).
 func (r *Recorder) Taken(from, end int64) {
 	if r == nil {

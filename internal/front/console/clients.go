@@ -112,7 +112,7 @@ func (c *connections) add(producer bool, group string, conn protocol.Connection)
 			Producer: producer,
 			Group:    group,
 			ID:       conn.ClientID,
-			Language: conn.Language.String(),
+			Language: conn.Language,
 			Version:  codec.VersionName(conn.Version),
 			Protocol: conn.Protocol,
 		}
@@ -145,7 +145,7 @@ func (c *connections) producers(ctx context.Context, v *visit) error {
 				c.add(true, group, protocol.Connection{
 					ClientID:   p.ClientID,
 					ClientAddr: p.RemoteIP,
-					Language:   p.Language,
+					Language:   p.Language.String(),
 					Version:    p.Version,
 					Protocol:   p.Protocol,
 				})

@@ -8,19 +8,19 @@ import (
 	"strings"
 	"time"
 
-	"rmq/client"
+	"rmq/internal/front/diagnose"
 	"rmq/internal/wire/codec"
 )
 
 // tracks has the text for each state of a message in a group.
-var tracks = map[client.TrackStatus]string{
-	client.TrackConsumed:      "consumed",
-	client.TrackFiltered:      "skipped: its tag is not subscribed to",
-	client.TrackPull:          "it pulls, and does not say what it has consumed",
-	client.TrackNotConsumed:   "not consumed yet",
-	client.TrackNotOnline:     "offline",
-	client.TrackBroadcast:     "broadcasting: each member keeps its own offsets",
-	client.TrackUnknownStatus: "unknown",
+var tracks = map[diagnose.TrackStatus]string{
+	diagnose.TrackConsumed:      "consumed",
+	diagnose.TrackFiltered:      "skipped: its tag is not subscribed to",
+	diagnose.TrackPull:          "it pulls, and does not say what it has consumed",
+	diagnose.TrackNotConsumed:   "not consumed yet",
+	diagnose.TrackNotOnline:     "offline",
+	diagnose.TrackBroadcast:     "broadcasting: each member keeps its own offsets",
+	diagnose.TrackUnknownStatus: "unknown",
 }
 
 // count formats a number as both languages write it: 12,345.

@@ -12,6 +12,7 @@ import (
 
 	"rmq/client"
 	"rmq/internal/disk/format"
+	"rmq/internal/front/diagnose"
 	"rmq/internal/front/overview"
 	"rmq/internal/wire/codec"
 	"rmq/internal/wire/holdup"
@@ -172,7 +173,7 @@ type groupState struct {
 // groupStates returns the state of m in the groups of its topic. An offset alone does not show it: a group also moves
 // past a message that it has failed.
 func (h holder) groupStates(ctx context.Context, v *visit, m *client.MessageExt) ([]groupState, error) {
-	byOffset, err := v.Tracks(ctx, m)
+	byOffset, err := diagnose.Tracks(ctx, v.Admin, m)
 	if err != nil {
 		return nil, err
 	}
@@ -184,7 +185,7 @@ func (h holder) groupStates(ctx context.Context, v *visit, m *client.MessageExt)
 	return states, err
 }
 
-func (h holder) stateIn(ctx context.Context, v *visit, m *client.MessageExt, t client.Track) groupState {
+func (h holder) stateIn(ctx context.Context, v *visit, m *client.MessageExt, t diagnose.Track) groupState {
 	retries, dead := message.RetryPrefix+t.Group, message.DLQPrefix+t.Group
 	// The login may see the message and the group. Of the copies, the page shows only where they are.
 	copies, err := h.find(unfiltered(ctx), v, m.UniqueKey(), message.TopicSchedule, message.TopicTimer, retries, dead)
@@ -206,7 +207,7 @@ func (h holder) stateIn(ctx context.Context, v *visit, m *client.MessageExt, t c
 		s.State = say("failed: waiting for retry %s", last.ReconsumeTimes)
 	case strings.HasPrefix(last.Topic, message.RetryPrefix):
 		s.State = h.retryState(ctx, v, t.Group, last)
-	case t.Status == client.TrackNotOnline:
+	case t.Status == diagnose.TrackNotOnline:
 		s.State = h.offlineState(ctx, v, t.Group, m)
 	default:
 		s.State = say(tracks[t.Status])

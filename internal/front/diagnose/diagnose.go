@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"rmq/client"
@@ -97,7 +98,7 @@ func RunningInfo(
 	group, clientID string,
 	stacks bool,
 ) (info *codec.ConsumerRunningInfo, err error) {
-	route, err := a.Route(ctx, message.RetryPrefix+group)
+	addrs, err := brokersOf(ctx, a, message.RetryPrefix+group)
 	if errors.Is(err, client.ErrNoRoute) {
 		return nil, fmt.Errorf("consumer group %s: %w: no broker knows it", group, err)
 	}
@@ -105,10 +106,9 @@ func RunningInfo(
 		return nil, err
 	}
 	err = fmt.Errorf("consumer group %s: %w", group, client.ErrNotOnline)
-	for _, b := range route.BrokerDatas {
-		// The master has the lowest id.
-		if ids := slices.Sorted(maps.Keys(b.BrokerAddrs)); len(ids) > 0 && info == nil {
-			info, err = RunningInfoAt(ctx, a, b.BrokerAddrs[ids[0]], group, clientID, stacks)
+	for _, addr := range addrs {
+		if info, err = RunningInfoAt(ctx, a, addr, group, clientID, stacks); err == nil {
+			break
 		}
 	}
 	return info, err
@@ -129,10 +129,7 @@ func RunningInfoAt(
 		JstackEnable:  stacks,
 	}
 	info, err := ask[codec.ConsumerRunningInfo](ctx, a, addr, codec.RequestGetConsumerRunningInfo, h)
-	if code, _ := client.CodeOf(err); code == protocol.ResponseConsumerNotOnline {
-		return nil, fmt.Errorf("%w: %w", client.ErrNotOnline, err)
-	}
-	return info, err
+	return info, notOnline(err)
 }
 
 // Epochs returns the parts of a broker's log, each with the master's epoch or the group's term in which it was
@@ -192,4 +189,66 @@ func ScrubStatus(ctx context.Context, a *client.Admin, addr string) (st codec.Sc
 	}
 	err = json.Unmarshal([]byte(text), &st)
 	return st, err
+}
+
+// ConsumeDirectly makes an online member of a group consume the stored message with the given offset id. The request
+// goes through the broker that stores the message. No offset moves.
+func ConsumeDirectly(
+	ctx context.Context,
+	a *client.Admin,
+	group, clientID, topic, offsetID string,
+) (*codec.ConsumeMessageDirectlyResult, error) {
+	addr, err := a.BrokerOf(ctx, offsetID)
+	if err != nil {
+		return nil, err
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, longTimeout)
+	defer cancel()
+	h := &codec.ConsumeMessageDirectlyHeader{
+		ConsumerGroup: group,
+		ClientID:      clientID,
+		MsgID:         offsetID,
+		Topic:         topic,
+	}
+	res, err := ask[codec.ConsumeMessageDirectlyResult](ctx, a, addr, codec.RequestConsumeMessageDirectly, h)
+	return res, notOnline(err)
+}
+
+// notOnline adds [client.ErrNotOnline] to a rejection with the code CONSUMER_NOT_ONLINE.
+func notOnline(err error) error {
+	if code, _ := client.CodeOf(err); code == protocol.ResponseConsumerNotOnline {
+		return fmt.Errorf("%w: %w", client.ErrNotOnline, err)
+	}
+	return err
+}
+
+// TimeSpans returns three store times for each queue: of its first message, of its last one, and of the one that a
+// group reads next.
+func TimeSpans(ctx context.Context, a *client.Admin, topic, group string) (all []codec.QueueTimeSpan, err error) {
+	addrs, err := brokersOf(ctx, a, topic)
+	for _, addr := range addrs {
+		h := &codec.QueryConsumeTimeSpanHeader{Topic: topic, Group: group}
+		spans, err := ask[codec.ConsumeTimeSpanBody](ctx, a, addr, codec.RequestQueryConsumeTimeSpan, h)
+		if err != nil {
+			return all, err
+		}
+		all = append(all, spans.ConsumeTimeSpanSet...)
+	}
+	return all, err
+}
+
+// brokersOf returns one address for each broker name that has a topic: of the master, or else of a slave.
+func brokersOf(ctx context.Context, a *client.Admin, topic string) (addrs []string, _ error) {
+	route, err := a.Route(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	slices.SortFunc(route.BrokerDatas, func(x, y protocol.BrokerData) int { return strings.Compare(x.BrokerName, y.BrokerName) })
+	for _, b := range route.BrokerDatas {
+		if len(b.BrokerAddrs) > 0 {
+			addrs = append(addrs, b.BrokerAddrs[slices.Min(slices.Collect(maps.Keys(b.BrokerAddrs)))]) // the master has the id 0
+		}
+	}
+	return addrs, nil
 }

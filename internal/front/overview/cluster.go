@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"rmq/client"
+	"rmq/internal/replica/status"
 	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -159,7 +160,7 @@ func FirstNumber(text string) float64 {
 
 // Role returns the role that a broker reports; one of Apache's reports none, and its id decides.
 func Role(b Node, info map[string]string) (mode, role string, st replication.Status) {
-	st, _, ok := replication.ParseInfo(info)
+	st, _, ok := status.ParseInfo(info)
 	if ok {
 		mode = st.Mode.String()
 	}

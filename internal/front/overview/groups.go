@@ -206,7 +206,7 @@ func Members(set []protocol.Connection) []Member {
 		rows = append(rows, Member{
 			ClientID: c.ClientID,
 			Addr:     c.ClientAddr,
-			Language: c.Language.String(),
+			Language: c.Language,
 			Version:  codec.VersionName(c.Version),
 			Protocol: c.Protocol,
 		})

@@ -49,7 +49,7 @@ type client struct {
 	signer      *acl.Signer // nil: requests go unsigned
 
 	mu       sync.Mutex
-	language protocol.Language
+	language codec.Language
 	links    map[string]*remoting.Conn // by the address of the broker, "" for the one in this process
 	role     role
 	stream   *telemetry // nil: there is none
@@ -76,7 +76,7 @@ func (s *Server) client(ctx context.Context) (*client, *v2.Status) {
 				"this connection has as many client ids as the memory of the broker allows: "+
 					"use fewer, or raise memoryLimit")
 		}
-		language := protocol.ParseLanguage(header(ctx, headerLanguage))
+		language := codec.ParseLanguage(header(ctx, headerLanguage))
 		version := header(ctx, headerVersion)
 		c = &client{
 			s:          s,
@@ -140,7 +140,7 @@ func (s *Server) sweep(now time.Time) {
 	for key, c := range s.clients {
 		c.mu.Lock()
 		silence := clientSilence
-		if c.language == protocol.Rust {
+		if c.language == codec.Rust {
 			silence = rustSilence
 		}
 		c.gone = c.stream == nil && c.waiting == 0 && now.Sub(c.seen) > silence
@@ -207,11 +207,11 @@ func (c *client) stay() (done func()) {
 // needsOneAddress reports whether a library fails for a queue with several addresses of which one is down. That for C#
 // uses only the first, and that for Go before 5.1.3 has to reach all. That for Node, which calls its language HTTP,
 // takes no list at all.
-func needsOneAddress(language protocol.Language, version string) bool {
+func needsOneAddress(language codec.Language, version string) bool {
 	switch language {
-	case protocol.HTTP, protocol.NodeJS, protocol.DotNet:
+	case codec.HTTP, codec.NodeJS, codec.DotNet:
 		return true
-	case protocol.Go:
+	case codec.Go:
 		v := make([]int, 3)
 		// A version that cannot be read counts as old.
 		_, _ = fmt.Sscanf(strings.TrimPrefix(version, "v"), "%d.%d.%d", &v[0], &v[1], &v[2])

@@ -159,7 +159,7 @@ func TestInspectConsumer(t *testing.T) {
 	require.NoError(t, codec.DecodeBody(u.remoting(r, ask).Body, &info))
 	require.Equal(t, "Chats", info.SubscriptionSet[0].Topic)
 
-	for code, want := range map[v2.Code]protocol.CMResult{v2.Code_OK: protocol.CMSuccess, v2.Code_FAILED_TO_CONSUME_MESSAGE: protocol.CMLater} {
+	for code, want := range map[v2.Code]codec.CMResult{v2.Code_OK: codec.CMSuccess, v2.Code_FAILED_TO_CONSUME_MESSAGE: codec.CMLater} {
 		var listener sync.WaitGroup
 		listener.Go(func() {
 			cmd, err := stream.Recv()
@@ -174,7 +174,7 @@ func TestInspectConsumer(t *testing.T) {
 		id := message.ID{Host: netip.MustParseAddrPort("127.0.0.1:1"), Pos: handle.pos}
 		ask = codec.NewRequest(codec.RequestConsumeMessageDirectly)
 		codec.EncodeExt(ask, codec.ConsumeMessageDirectlyHeader{ConsumerGroup: "g", ClientID: "c2", MsgID: id.String()})
-		var result protocol.ConsumeMessageDirectlyResult
+		var result codec.ConsumeMessageDirectlyResult
 		require.NoError(t, codec.DecodeBody(u.remoting(r, ask).Body, &result))
 		require.Equal(t, want, result.ConsumeResult)
 		listener.Wait()

@@ -15,7 +15,6 @@ import (
 	"rmq/internal/wire/acl"
 	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
-	"rmq/remoting/protocol"
 )
 
 // Headers that clients send with each call.
@@ -139,10 +138,10 @@ func (s *Server) checkRoute(c *client, topic string) *v2.Status {
 }
 
 // languages maps the languages whose names in settings differ from those of remoting.
-var languages = map[v2.Language]protocol.Language{
-	v2.Language_GOLANG:  protocol.Go,
-	v2.Language_DOT_NET: protocol.DotNet,
-	v2.Language_NODE_JS: protocol.NodeJS,
+var languages = map[v2.Language]codec.Language{
+	v2.Language_GOLANG:  codec.Go,
+	v2.Language_DOT_NET: codec.DotNet,
+	v2.Language_NODE_JS: codec.NodeJS,
 }
 
 // versionNumber returns the number of a version such as 5.2.1, for listings. An unknown version gets the number of this

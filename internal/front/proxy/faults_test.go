@@ -177,7 +177,7 @@ func TestSeenByOperators(t *testing.T) {
 	require.NoError(t, codec.DecodeBody(u.remoting(r, ask).Body, &seen))
 	require.Len(t, seen.ConnectionSet, 1)
 	c := seen.ConnectionSet[0]
-	require.Equal(t, []any{"c1", protocol.Java, "V5_2_1"}, []any{c.ClientID, c.Language, codec.VersionName(c.Version)})
+	require.Equal(t, []any{"c1", "JAVA", "V5_2_1"}, []any{c.ClientID, c.Language, codec.VersionName(c.Version)})
 }
 
 // Proves that a group gets the first messages of queues that are added to its topic.

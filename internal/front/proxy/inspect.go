@@ -98,15 +98,15 @@ func (c *client) consumeDirectly(ctx context.Context, req *codec.Command) (any, 
 		return nil, err
 	}
 
-	result := protocol.ConsumeMessageDirectlyResult{
+	result := codec.ConsumeMessageDirectlyResult{
 		AutoCommit:     true,
-		ConsumeResult:  protocol.CMSuccess,
+		ConsumeResult:  codec.CMSuccess,
 		SpentTimeMills: time.Since(began).Milliseconds(),
 	}
 	switch st := answer.GetStatus(); st.GetCode() {
 	case v2.Code_OK:
 	case v2.Code_FAILED_TO_CONSUME_MESSAGE:
-		result.ConsumeResult = protocol.CMLater
+		result.ConsumeResult = codec.CMLater
 	default:
 		return nil, fmt.Errorf("it does not consume a message on request (%s): only push consumers do", st.GetCode())
 	}

@@ -21,7 +21,7 @@ func isLite(t v2.ClientType) bool {
 // subscription to the brokers, which check it.
 func (c *client) checkLite(ctx context.Context, r *role, group *protocol.SubscriptionGroupConfig) *v2.Status {
 	if !isLite(r.settings.GetClientType()) {
-		if topic := group.LiteParent(); topic != "" {
+		if topic := codec.LiteParent(group); topic != "" {
 			return statusf(v2.Code_ILLEGAL_CONSUMER_GROUP,
 				"consumer group %s consumes the lite topics of %s: use a LitePushConsumer, or another consumer group",
 				r.group(), topic)
@@ -46,7 +46,7 @@ func (c *client) checkLite(ctx context.Context, r *role, group *protocol.Subscri
 
 // limitLite adds the limits of lite topics to the settings of a consumer.
 func limitLite(s *v2.Subscription, group *protocol.SubscriptionGroupConfig) {
-	quota := group.LiteQuota()
+	quota := codec.LiteQuota(group)
 	if quota < 0 || quota > math.MaxInt32 {
 		quota = math.MaxInt32
 	}
@@ -104,9 +104,9 @@ func offsetOption(o *v2.OffsetOption) *codec.OffsetOption {
 func (c *client) subscribeLite(ctx context.Context, change *codec.LiteSubscription) *v2.Status {
 	s := c.s
 	g := s.groupConfig(ctx, c, change.Group, change.Topic)
-	if g.LiteParent() != "" && g.LiteParent() != change.Topic {
+	if codec.LiteParent(g) != "" && codec.LiteParent(g) != change.Topic {
 		return statusf(v2.Code_ILLEGAL_TOPIC, "consumer group %s is bound to the topic %s, not to %.255s",
-			change.Group, g.LiteParent(), change.Topic)
+			change.Group, codec.LiteParent(g), change.Topic)
 	}
 	r, err := s.find(ctx, c, change.Topic, routeAge)
 	if err != nil {

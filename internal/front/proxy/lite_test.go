@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
 	"rmq/remoting/protocol"
 )
@@ -72,7 +73,7 @@ func TestLiteConsumer(t *testing.T) {
 	require.NoError(t, err)
 	_, err = u.Heartbeat(u.ctx, &v2.HeartbeatRequest{Group: named("g")})
 	require.NoError(t, err)
-	require.Equal(t, "Chats", r.b.Groups.Get("g").LiteParent(), "a heartbeat makes the group as it was")
+	require.Equal(t, "Chats", codec.LiteParent(r.b.Groups.Get("g")), "a heartbeat makes the group as it was")
 
 	require.Equal(t, v2.Code_ILLEGAL_TOPIC, u.sync(v2.LiteSubscriptionAction_PARTIAL_ADD, "Other", "a"))
 	require.Equal(t, v2.Code_ILLEGAL_LITE_TOPIC, u.sync(v2.LiteSubscriptionAction_PARTIAL_ADD, "Chats", "a/b"))
@@ -89,7 +90,7 @@ func TestLiteTakeover(t *testing.T) {
 	r := newPlace(t).start(t)
 	r.makeTopic(t, "Chats", protocol.TypeLite)
 	g := protocol.NewSubscriptionGroupConfig("g")
-	g.Attributes = map[string]string{protocol.AttrLiteTopic: "Chats", protocol.AttrLiteModel: "Exclusive"}
+	g.Attributes = map[string]string{codec.AttrLiteTopic: "Chats", codec.AttrLiteModel: "Exclusive"}
 	require.NoError(t, r.b.Groups.Put(g))
 	old, taker := r.user(t, "old"), r.user(t, "taker")
 	stream, _, err := old.start(v2.ClientType_LITE_PUSH_CONSUMER, "g")

@@ -90,7 +90,7 @@ func (s *Server) groupConfig(
 		}
 		for i := range r.brokers {
 			g := s.groupAt(ctx, c, name, &r.brokers[i])
-			if g != nil && (g.ConsumeMessageOrderly || g.LiteParent() != "") {
+			if g != nil && (g.ConsumeMessageOrderly || codec.LiteParent(g) != "") {
 				return g
 			}
 			if first == nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
 	"rmq/remoting/protocol"
 )
@@ -45,19 +46,19 @@ func TestEndpointsOfGroup(t *testing.T) {
 	both := []string{own, "127.0.0.2:8081"}
 
 	for _, c := range []struct {
-		language     protocol.Language
+		language     codec.Language
 		version      string
 		called, want []string
 	}{
-		{protocol.Java, "5.0.8", []string{own}, both},
-		{protocol.Go, "5.1.4", both[1:], both},
-		{protocol.Java, "5.0.8", []string{"127.0.9.9:30081"}, []string{"127.0.9.9:30081"}},
-		{protocol.Python, "5.1.2", []string{"127.0.0.1:30081"}, []string{"127.0.0.1:30081"}},
-		{protocol.Java, "5.0.8", []string{"rmq.example:8081"}, []string{"rmq.example:8081"}},
-		{protocol.DotNet, "5.2.1", []string{"127.0.9.9:30081"}, []string{"127.0.9.9:30081"}},
-		{protocol.DotNet, "5.2.1", []string{own}, []string{own}},
-		{protocol.Go, "5.0.1-rc1", both, []string{own}},
-		{protocol.HTTP, "1.0.8", []string{own}, []string{own}},
+		{codec.Java, "5.0.8", []string{own}, both},
+		{codec.Go, "5.1.4", both[1:], both},
+		{codec.Java, "5.0.8", []string{"127.0.9.9:30081"}, []string{"127.0.9.9:30081"}},
+		{codec.Python, "5.1.2", []string{"127.0.0.1:30081"}, []string{"127.0.0.1:30081"}},
+		{codec.Java, "5.0.8", []string{"rmq.example:8081"}, []string{"rmq.example:8081"}},
+		{codec.DotNet, "5.2.1", []string{"127.0.9.9:30081"}, []string{"127.0.9.9:30081"}},
+		{codec.DotNet, "5.2.1", []string{own}, []string{own}},
+		{codec.Go, "5.0.1-rc1", both, []string{own}},
+		{codec.HTTP, "1.0.8", []string{own}, []string{own}},
 	} {
 		via := &v2.Endpoints{}
 		for _, addr := range c.called {

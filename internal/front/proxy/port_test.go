@@ -214,7 +214,7 @@ func TestClientsAreListed(t *testing.T) {
 	require.NoError(t, codec.DecodeBody(u.remoting(r, ask).Body, &seen))
 	require.Len(t, seen.ConnectionSet, 1)
 	c := seen.ConnectionSet[0]
-	require.Equal(t, []any{"p1", protocol.Java, "V5_2_1"}, []any{c.ClientID, c.Language, codec.VersionName(c.Version)})
+	require.Equal(t, []any{"p1", "JAVA", "V5_2_1"}, []any{c.ClientID, c.Language, codec.VersionName(c.Version)})
 	require.Contains(t, c.ClientAddr, "127.0.0.1:")
 	require.Contains(t, r.user(t, "c1").all("g", "t", 1, nil)[0].SystemProperties.BornHost, "127.0.0.1:")
 

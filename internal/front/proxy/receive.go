@@ -244,7 +244,7 @@ func (s *Server) receiving(
 	c.joins(ctx, r.group)
 	settings := c.current().settings
 	group := s.groupConfig(ctx, c, r.group, r.topic)
-	r.lite = isLite(settings.GetClientType()) || group.LiteParent() != ""
+	r.lite = isLite(settings.GetClientType()) || codec.LiteParent(group) != ""
 	poll := pollingTime(ctx, req, settings)
 	r.end = time.Now().Add(poll)
 

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -223,7 +224,7 @@ func (s *Server) answer(sent *v2.Settings, group *protocol.SubscriptionGroupConf
 
 // backoff returns the pauses of a group's consumers before each retry.
 func backoff(g *protocol.SubscriptionGroupConfig) *v2.RetryPolicy {
-	p := &v2.RetryPolicy{MaxAttempts: g.MaxDeliveries()}
+	p := &v2.RetryPolicy{MaxAttempts: codec.MaxDeliveries(g)}
 	if g.GroupRetryPolicy.Type == "EXPONENTIAL" {
 		e := g.GroupRetryPolicy.ExponentialRetryPolicy
 		if e == nil {

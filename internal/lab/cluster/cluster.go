@@ -11,6 +11,7 @@ import (
 
 	"rmq/internal/base/host"
 	"rmq/internal/lab/wan"
+	"rmq/internal/replica/status"
 	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/replication"
@@ -149,12 +150,12 @@ func New(ctx context.Context, p Programs, dir string, spec Spec) (_ *Cluster, er
 
 // Status fetches the state of a node's log. It returns false if the node does not answer before ctx ends, or reports
 // no state.
-func (c *Cluster) Status(ctx context.Context, n *Node) (replication.Status, replication.Hops, bool) {
+func (c *Cluster) Status(ctx context.Context, n *Node) (replication.Status, status.Hops, bool) {
 	table, err := RuntimeInfo(ctx, c.client, n.Addr)
 	if err != nil {
-		return replication.Status{}, replication.Hops{}, false
+		return replication.Status{}, status.Hops{}, false
 	}
-	s, h, ok := replication.ParseInfo(table)
+	s, h, ok := status.ParseInfo(table)
 	if len(c.Nodes) == 1 {
 		s.Role = replication.Leader
 		ok = true

@@ -105,15 +105,5 @@ func (n *Node) Segments() string {
 // LogDir is [Node.Segments].
 func (n *Node) LogDir(string) string { return n.Segments() }
 
-// AwaitEnd returns when the process has ended.
-func (n *Node) AwaitEnd(ctx context.Context) error {
-	select {
-	case <-n.done:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
 // StartNode is [Node.Launch].
 func (*Cluster) StartNode(ctx context.Context, n *Node) error { return n.Launch(ctx) }

@@ -31,7 +31,7 @@ func TestAnonymousBodies(t *testing.T) {
 			q.Body(int64(i), []byte(body))
 			a.Scan(int64(i), []byte(body))
 		}
-		v := a.Outcome()
+		v := Outcome(a)
 		require.Equal(t, []int64{c.lost, c.unacked, c.corrupted, 0}, []int64{v.Lost, v.Unacked, v.Corrupted, v.Reordered}, "%q", c.bodies)
 	}
 }

@@ -132,7 +132,7 @@ func (a *Auditor) Gaps() error {
 
 // Outcome returns the outcome for the result. A message counts as lost only if the log was read to its end and lacks
 // it. Any other missing message counts as unread, which is a fault, too, but not a loss.
-func (a *Auditor) Outcome() *results.Verify {
+func Outcome(a *Auditor) *results.Verify {
 	q, s := a.byQueue, a.byScan
 	v := &results.Verify{
 		ByQueue:    q.Found.Load(),
@@ -157,8 +157,8 @@ func (a *Auditor) Outcome() *results.Verify {
 func Align(n int64) int64 { return (n + 63) &^ 63 }
 
 // Outcomes divides the outcome before some aligned numbers, lowest first. The last part gets the faults that have no number.
-func (a *Auditor) Outcomes(before []int64) (parts []*results.Verify) {
-	rest := a.Outcome()
+func Outcomes(a *Auditor, before []int64) (parts []*results.Verify) {
+	rest := Outcome(a)
 	from := 0
 	for _, n := range before {
 		to := int(n >> 6)

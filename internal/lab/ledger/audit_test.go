@@ -30,7 +30,7 @@ func auditOf(acked, queue, log []int64) (*Auditor, *results.Verify) {
 	for i, s := range log {
 		a.Scan(int64(i), body(s))
 	}
-	return a, a.Outcome()
+	return a, Outcome(a)
 }
 
 // Shows that each kind of damage is counted under its own name, and that nothing else is.
@@ -66,7 +66,7 @@ func TestAuditorDamage(t *testing.T) {
 	r.Body(7, make([]byte, 64))
 	r.Missing(8, errors.New("no such entry"))
 	a.ScanEnded(10, 20, errors.New("bad magic"))
-	v := a.Outcome()
+	v := Outcome(a)
 	require.Equal(t, [2]int64{2, 1}, [2]int64{v.Corrupted, v.Unread})
 	require.Equal(t, "queue T/3 offset 7: body is damaged", v.Note)
 }
@@ -76,11 +76,11 @@ func TestLostOrUnread(t *testing.T) {
 	a, v := auditOf([]int64{0, 1, 2}, []int64{0, 1}, []int64{0})
 	require.Equal(t, [2]int64{2, 0}, [2]int64{v.Lost, v.Unread}, "the log was read and has one of three")
 	a.ScanEnded(10, 20, errors.New("a bit has turned"))
-	v = a.Outcome()
+	v = Outcome(a)
 	require.Equal(t, [2]int64{0, 1}, [2]int64{v.Lost, v.Unread}, "the queue has two of them")
 	a, _ = auditOf([]int64{0, 1}, []int64{0}, nil)
 	a.NoScan("not ours")
-	v = a.Outcome()
+	v = Outcome(a)
 	require.Equal(t, [2]int64{0, 1}, [2]int64{v.Lost, v.Unread})
 	require.False(t, v.OK())
 	require.Equal(t, "1 could not be read back of 2 acknowledged", v.Said())
@@ -91,10 +91,10 @@ func TestExpired(t *testing.T) {
 	a, _ := auditOf([]int64{0, 1, 2, 3}, []int64{3}, nil)
 	a.NoScan("not ours")
 	a.Queue("T", 0).Expired(2)
-	v := a.Outcome()
+	v := Outcome(a)
 	require.Equal(t, [2]int64{2, 1}, [2]int64{v.Expired, v.Unread})
 	a.Queue("T", 0).Expired(1)
-	require.True(t, a.Outcome().OK())
+	require.True(t, Outcome(a).OK())
 }
 
 // Proves that a reading calls each kind of trouble by its name: what is lost, there twice, in another place than the answer

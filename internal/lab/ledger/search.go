@@ -42,7 +42,7 @@ func (s Search) Run(ctx context.Context, books *Books) (f Findings) {
 		if f.Err = s.Read(ctx, a); f.Err == nil {
 			f.Err = a.Gaps()
 		}
-		v := a.Outcome()
+		v := Outcome(a)
 		f.Duplicated = max(f.Duplicated, v.Duplicated)
 		f.Corrupted = max(f.Corrupted, v.Corrupted)
 		f.Reading = a.byQueue

@@ -37,6 +37,6 @@ func TestLanesInBodies(t *testing.T) {
 		q := a.Queue("T", 0)
 		q.Body(0, s.Body(40, 1, 0, 0))
 		q.Body(1, s.Body(40, 0, lane, 0))
-		require.Equal(t, reordered, a.Outcome().Reordered)
+		require.Equal(t, reordered, Outcome(a).Reordered)
 	}
 }

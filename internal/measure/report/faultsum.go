@@ -25,7 +25,7 @@ func sumFaults(v *cellView) (sum faultSum) {
 	for _, part := range v.Runs.Measurements {
 		if part.Fault != nil {
 			sum.add(part.Fault)
-			sum.mayLose = sum.mayLose || !v.Cell.RulesOutLoss(part.Class)
+			sum.mayLose = sum.mayLose || !results.RulesOutLoss(v.Cell, part.Class)
 		}
 	}
 	return sum

@@ -27,7 +27,7 @@ func (c Cell) WithoutFault() Cell {
 }
 
 // RulesOutLoss reports whether every message that was acknowledged in that class must survive the cell's fault.
-func (c Cell) RulesOutLoss(class Class) bool {
+func RulesOutLoss(c Cell, class Class) bool {
 	kill, powerOne, powerAll := class.Survives()
 	switch c.Fault() {
 	case FaultPowerCut:
@@ -74,7 +74,7 @@ func faultGate(l *gateList, c Cell, r *Result) {
 	switch {
 	case f.Acked == 0:
 		l.unverified(nameFault, limit, "nothing was acknowledged before the fault")
-	case f.Corrupted > 0 || f.Lost+f.Unread > 0 && c.RulesOutLoss(r.Class):
+	case f.Corrupted > 0 || f.Lost+f.Unread > 0 && RulesOutLoss(c, r.Class):
 		g := l.add(nameFault, audit.Said(), limit, false)
 		g.Breaks = true
 		g.Note = fmt.Sprintf("after --fault=%s, %s, which %s (%s) rules out", f.Kind, g.Value, r.Class, r.Class.Means())

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
+	"rmq/internal/replica/status"
 	"rmq/replication"
 )
 
@@ -65,7 +66,7 @@ func benchPair(b *testing.B, mode replication.Mode, flush engine.FlushMode, vect
 	if err := failed.Load(); err != nil {
 		b.Fatal(*err)
 	}
-	m.s.Hops().Sub(before).Each(func(name string, h replication.Hop) {
+	m.s.Hops().Sub(before).Each(func(name string, h status.Hop) {
 		b.ReportMetric(float64(h.Mean().Microseconds()), name+"-µs")
 	})
 }

@@ -18,7 +18,7 @@ type Epoch struct {
 	// Run identifies the master's process. A master whose directory was replaced by an older copy forgets an epoch,
 	// and may begin another with the same number and start; only Run then differs. "" if it is not known.
 	Run string `json:"run,omitempty"`
-	// Lossless is [replication.Reign.Lossless].
+	// Lossless is [control.Reign.Lossless].
 	Lossless bool `json:"lossless,omitempty"`
 }
 

@@ -12,6 +12,7 @@ import (
 	"rmq/internal/base/run"
 	"rmq/internal/base/version"
 	"rmq/internal/base/watermark"
+	"rmq/internal/replica/guests"
 	"rmq/internal/replica/ha/internal/failover"
 	"rmq/internal/replica/ha/internal/role"
 	"rmq/internal/server/reach"
@@ -42,7 +43,7 @@ func (s *Service) accept(ctx context.Context) error {
 		// A connection is a guest until its peer has identified itself, and may be closed for a newer one.
 		leave, closed := s.guests.Admit(conn)
 		if closed != nil {
-			s.audit(closed.RemoteAddr(), "", replication.TooManyGuests, replication.TooManyGuestsFix)
+			s.audit(closed.RemoteAddr(), "", guests.TooManyGuests, guests.TooManyGuestsFix)
 		}
 
 		s.group.Go("connection", func(ctx context.Context) error {
@@ -75,7 +76,7 @@ func (s *Service) receive(ctx context.Context, conn net.Conn, known func()) (id 
 	}
 	if s.o.Secure != nil {
 		if conn, err = s.o.Secure(ctx, conn); err != nil {
-			return "", replication.Greeting(err, s.o.greeting)
+			return "", guests.Greeting(err, s.o.greeting)
 		}
 	}
 
@@ -88,7 +89,7 @@ func (s *Service) receive(ctx context.Context, conn net.Conn, known func()) (id 
 
 	err = s.serve(ctx, c, known)
 	if c.replica == nil {
-		return "", replication.Greeting(err, s.o.greeting)
+		return "", guests.Greeting(err, s.o.greeting)
 	}
 	return c.replica.id, err
 }

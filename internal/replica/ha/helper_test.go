@@ -21,6 +21,7 @@ import (
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/crashtest"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/replica/control"
 	"rmq/replication"
 )
 
@@ -116,7 +117,7 @@ func (n *node) open() *node {
 }
 
 // promoteUnseen promotes the node at a moment at which it reaches no other, so that its master may run.
-func (n *node) promoteUnseen() (replication.PromoteReport, error) {
+func (n *node) promoteUnseen() (control.PromoteReport, error) {
 	n.cutOff.Store(true)
 	defer n.cutOff.Store(false)
 	return n.s.Promote(n.t.Context(), true)

@@ -4,12 +4,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"rmq/replication"
+	"rmq/internal/replica/status"
 )
 
 // hopTimes adds up where appends spend their time, and is the clock that times them.
 type hopTimes struct {
-	replication.HopTimers
+	status.HopTimers
 	began time.Time
 }
 

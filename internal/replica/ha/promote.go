@@ -12,6 +12,7 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/base/vfs"
+	"rmq/internal/replica/control"
 	"rmq/internal/replica/ha/internal/role"
 	"rmq/internal/server/witness"
 	"rmq/replication"
@@ -19,7 +20,7 @@ import (
 
 // LossError refuses a promotion that may lose acked messages.
 type LossError struct {
-	Report  replication.PromoteReport
+	Report  control.PromoteReport
 	stopped bool // the master's last frame announced an orderly stop
 }
 
@@ -65,8 +66,8 @@ func (s *Service) NewestEpoch() int64 {
 	return s.heard.Load()
 }
 
-// Promote implements [replication.Promoter]. It is [Service.Obey] for a slave that has been complete.
-func (s *Service) Promote(ctx context.Context, acceptLoss bool) (replication.PromoteReport, error) {
+// Promote implements [control.Promoter]. It is [Service.Obey] for a slave that has been complete.
+func (s *Service) Promote(ctx context.Context, acceptLoss bool) (control.PromoteReport, error) {
 	return s.Obey(ctx, Order{AcceptLoss: acceptLoss, Replaces: s.NewestEpoch()})
 }
 
@@ -75,7 +76,7 @@ func (s *Service) Promote(ctx context.Context, acceptLoss bool) (replication.Pro
 //
 // Nothing keeps a master that is cut off from taking writes until it learns the new epoch, which this node announces as soon as
 // it can. [Service.Transfer] has no such risk.
-func (s *Service) Obey(ctx context.Context, o Order) (replication.PromoteReport, error) {
+func (s *Service) Obey(ctx context.Context, o Order) (control.PromoteReport, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.running, cancel)()
@@ -88,7 +89,7 @@ func (s *Service) Obey(ctx context.Context, o Order) (replication.PromoteReport,
 		return nil
 	})
 	if !started {
-		return replication.PromoteReport{}, role.ErrClosed
+		return control.PromoteReport{}, role.ErrClosed
 	}
 	select {
 	case err := <-done:
@@ -97,8 +98,8 @@ func (s *Service) Obey(ctx context.Context, o Order) (replication.PromoteReport,
 		}
 	case <-ctx.Done():
 	}
-	if p.outcome.CompareAndSwap(nil, &replication.PromoteReport{}) {
-		return replication.PromoteReport{}, fmt.Errorf("not promoted in time: check the disk of this node: %w", context.Cause(ctx))
+	if p.outcome.CompareAndSwap(nil, &control.PromoteReport{}) {
+		return control.PromoteReport{}, fmt.Errorf("not promoted in time: check the disk of this node: %w", context.Cause(ctx))
 	}
 	return *p.outcome.Load(), ErrSaving
 }
@@ -108,9 +109,9 @@ type promotion struct {
 	Order
 	s      *Service
 	ctx    context.Context //nolint:containedctx // it lives as long as the call
-	report replication.PromoteReport
+	report control.PromoteReport
 	// outcome is set once: by the commit, or by the caller who gives up.
-	outcome atomic.Pointer[replication.PromoteReport]
+	outcome atomic.Pointer[control.PromoteReport]
 }
 
 func (p *promotion) committed() bool {
@@ -261,7 +262,7 @@ func (p *promotion) describe() (stopped bool) {
 	defer s.mu.Unlock()
 	seen := s.lastSeen
 	r := &p.report
-	*r = replication.PromoteReport{Epoch: s.rec.next(s.o.ID, true), End: s.Written(), LastSeen: seen.end, AgeMS: -1, MayLose: -1}
+	*r = control.PromoteReport{Epoch: s.rec.next(s.o.ID, true), End: s.Written(), LastSeen: seen.end, AgeMS: -1, MayLose: -1}
 	if !seen.at.IsZero() {
 		r.AgeMS = time.Since(seen.at).Milliseconds()
 	}

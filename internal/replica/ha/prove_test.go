@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/replica/guests"
 	"rmq/internal/server/sharedkey"
 	"rmq/replication"
 )
@@ -156,5 +157,5 @@ func TestSilentConnectionsKeepNoSlaveOut(t *testing.T) {
 	})
 	caughtUp(t, m, s)
 	sameLog(t, m, s)
-	require.Contains(t, m.log.String(), replication.TooManyGuests)
+	require.Contains(t, m.log.String(), guests.TooManyGuests)
 }

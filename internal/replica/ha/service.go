@@ -21,13 +21,16 @@ import (
 	"rmq/internal/base/binenc"
 	"rmq/internal/base/run"
 	"rmq/internal/base/watermark"
+	"rmq/internal/replica/control"
+	"rmq/internal/replica/guests"
 	"rmq/internal/replica/ha/internal/failover"
 	"rmq/internal/replica/ha/internal/role"
+	"rmq/internal/replica/status"
 	"rmq/replication"
 )
 
 // Service is one node of a log with a master and slaves: a [replication.Log] whose leader an operator
-// chooses ([replication.Promoter]). It is the HAService of Apache RocketMQ, with the store inside.
+// chooses ([control.Promoter]). It is the HAService of Apache RocketMQ, with the store inside.
 //
 // Its goroutines: accept, housekeeping, events, start-up wait, client (follows a master while this node is a slave),
 // announcer (calls former masters), the supervisor and the polls of automatic failover, and five a connection. All methods are safe for concurrent use.
@@ -46,7 +49,7 @@ type Service struct {
 	stockPeers  []netip.Prefix
 	pace        pace
 	listener    net.Listener
-	guests      replication.Guests
+	guests      guests.Guests
 	group       *run.Group
 	// running ends the waits of a step for the disk. Close cancels it before the group.
 	running     context.Context //nolint:containedctx // it is the life of the node
@@ -106,10 +109,10 @@ type lastSeen struct {
 }
 
 var (
-	_ replication.Log       = (*Service)(nil)
-	_ replication.Promoter  = (*Service)(nil)
-	_ replication.Chronicle = (*Service)(nil)
-	_ replication.Timed     = (*Service)(nil)
+	_ replication.Log   = (*Service)(nil)
+	_ control.Promoter  = (*Service)(nil)
+	_ control.Chronicle = (*Service)(nil)
+	_ status.Timed      = (*Service)(nil)
 )
 
 // Open opens the store and begins to lead or to follow: as configured, unless a promotion has changed the role
@@ -417,11 +420,11 @@ func (s *Service) Handover(ctx context.Context) error {
 	return nil
 }
 
-// Reigns implements [replication.Chronicle]. There is never an error.
-func (s *Service) Reigns() ([]replication.Reign, error) {
-	var rs []replication.Reign
+// Reigns implements [control.Chronicle]. There is never an error.
+func (s *Service) Reigns() ([]control.Reign, error) {
+	var rs []control.Reign
 	for _, e := range *s.epochs.Load() {
-		rs = append(rs, replication.Reign{Epoch: e.Epoch, Start: e.Start, Lossless: e.Lossless})
+		rs = append(rs, control.Reign{Epoch: e.Epoch, Start: e.Start, Lossless: e.Lossless})
 	}
 	return rs, nil
 }
@@ -501,11 +504,11 @@ func (s *Service) ForgetSlave(id string) bool {
 	return s.transfer.forget(id)
 }
 
-// Hops implements [replication.Timed].
-func (s *Service) Hops() replication.Hops {
+// Hops implements [status.Timed].
+func (s *Service) Hops() status.Hops {
 	h := s.hops.Hops()
 	st := s.Stats()
-	h.LocalFlush = replication.Hop{Count: st.Flushes, Nanos: st.FlushNanos}
+	h.LocalFlush = status.Hop{Count: st.Flushes, Nanos: st.FlushNanos}
 	return h
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
+	"rmq/internal/replica/status"
 	"rmq/replication"
 )
 
@@ -60,7 +61,7 @@ func benchCluster(b *testing.B, flush engine.FlushMode, vector int) {
 	if err, ok := failed.Load("error"); ok {
 		b.Fatal(err)
 	}
-	lead.Hops().Sub(before).Each(func(name string, h replication.Hop) {
+	lead.Hops().Sub(before).Each(func(name string, h status.Hop) {
 		b.ReportMetric(float64(h.Mean().Microseconds()), name+"-µs")
 	})
 }

@@ -115,7 +115,7 @@ func (n *Node) change(t *tenure, cmd raft.ConfigurationChangeCommand, id raft.Se
 	return n.outcome(err)
 }
 
-// AddPeer implements [replication.Group].
+// AddPeer implements [control.Group].
 func (n *Node) AddPeer(_ context.Context, id, addr string) error {
 	t := n.prop.current()
 	if t == nil {
@@ -138,7 +138,7 @@ func (n *Node) AddPeer(_ context.Context, id, addr string) error {
 	return n.change(t, raft.AddNonvoter, raft.ServerID(serverid.New(id, 1)), raft.ServerAddress(addr))
 }
 
-// PromotePeer implements [replication.Group]. It refuses a peer that lags by more than the window.
+// PromotePeer implements [control.Group]. It refuses a peer that lags by more than the window.
 func (n *Node) PromotePeer(_ context.Context, id string) error {
 	t := n.prop.current()
 	if t == nil {
@@ -167,7 +167,7 @@ func (n *Node) PromotePeer(_ context.Context, id string) error {
 	return n.change(t, raft.AddVoter, s.ID, s.Address)
 }
 
-// RemovePeer implements [replication.Group].
+// RemovePeer implements [control.Group].
 func (n *Node) RemovePeer(_ context.Context, id string) error {
 	t := n.prop.current()
 	if t == nil {

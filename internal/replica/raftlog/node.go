@@ -21,6 +21,7 @@ import (
 	"rmq/engine"
 	"rmq/internal/base/run"
 	"rmq/internal/base/vfs"
+	"rmq/internal/replica/control"
 	"rmq/internal/replica/raftlog/internal/gate"
 	"rmq/internal/replica/raftlog/internal/identity"
 	"rmq/internal/replica/raftlog/internal/leadership"
@@ -29,6 +30,7 @@ import (
 	"rmq/internal/replica/raftlog/internal/serverid"
 	"rmq/internal/replica/raftlog/internal/storage"
 	"rmq/internal/replica/raftlog/internal/transport"
+	"rmq/internal/replica/status"
 	"rmq/internal/server/sharedkey"
 	"rmq/replication"
 )
@@ -212,7 +214,7 @@ type Node struct {
 	fsm   *fsm
 	prop  *proposer
 	group *run.Group
-	hops  replication.HopTimers
+	hops  status.HopTimers
 
 	metaID  atomic.Uint64
 	paced   atomic.Int32  // how often the timeouts are doubled, see pace
@@ -255,10 +257,10 @@ type Node struct {
 }
 
 var (
-	_ replication.Log       = (*Node)(nil)
-	_ replication.Group     = (*Node)(nil)
-	_ replication.Chronicle = (*Node)(nil)
-	_ replication.Timed     = (*Node)(nil)
+	_ replication.Log   = (*Node)(nil)
+	_ control.Group     = (*Node)(nil)
+	_ control.Chronicle = (*Node)(nil)
+	_ status.Timed      = (*Node)(nil)
 )
 
 // Open opens this node's copy of the log and makes it take part in its group, in the background: it comes
@@ -435,11 +437,11 @@ func (n *Node) Late(pos int64) error {
 	return engine.ErrIndeterminate
 }
 
-// Hops implements [replication.Timed].
-func (n *Node) Hops() replication.Hops {
+// Hops implements [status.Timed].
+func (n *Node) Hops() status.Hops {
 	h := n.hops.Hops()
 	st := n.Stats()
-	h.LocalFlush = replication.Hop{Count: st.Flushes, Nanos: st.FlushNanos}
+	h.LocalFlush = status.Hop{Count: st.Flushes, Nanos: st.FlushNanos}
 	return h
 }
 
@@ -598,9 +600,9 @@ func (n *Node) close() error {
 	return err
 }
 
-// Reigns implements [replication.Chronicle]. It lists the terms of all entries on this node, committed or not.
+// Reigns implements [control.Chronicle]. It lists the terms of all entries on this node, committed or not.
 // Each term costs a binary search in the index. It may fail if the log is cut meanwhile.
-func (n *Node) Reigns() ([]replication.Reign, error) {
+func (n *Node) Reigns() ([]control.Reign, error) {
 	rs, err := storage.Reigns(n.logs)
 	if errors.Is(err, raft.ErrLogNotFound) {
 		err = fmt.Errorf("the log was truncated while its terms were read: ask again: %w", err)

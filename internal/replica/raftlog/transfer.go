@@ -41,7 +41,7 @@ func (n *Node) stepDown(ctx context.Context) error {
 	return n.Handover(ctx)
 }
 
-// Transfer implements [replication.Group]. This node stops taking appends, waits for those under way, and has the
+// Transfer implements [control.Group]. This node stops taking appends, waits for those under way, and has the
 // other node start an election. If that fails, this node continues to lead.
 func (n *Node) Transfer(ctx context.Context, id string) error {
 	t := n.prop.current()

@@ -30,12 +30,12 @@ type CheckClientConfigBody struct {
 
 // ProducerInfo is a live producer.
 type ProducerInfo struct {
-	ClientID            string            `json:"clientId"`
-	RemoteIP            string            `json:"remoteIP"` // "ip:port"
-	Language            protocol.Language `json:"language"`
-	Version             int32             `json:"version"`
-	LastUpdateTimestamp int64             `json:"lastUpdateTimestamp"`
-	Protocol            string            `json:"protocol,omitempty"` // see [ExtProtocol]
+	ClientID            string   `json:"clientId"`
+	RemoteIP            string   `json:"remoteIP"` // "ip:port"
+	Language            Language `json:"language"`
+	Version             int32    `json:"version"`
+	LastUpdateTimestamp int64    `json:"lastUpdateTimestamp"`
+	Protocol            string   `json:"protocol,omitempty"` // see [ExtProtocol]
 }
 
 // ProducerTableInfo is the body of GET_ALL_PRODUCER_INFO: producers by group.
@@ -65,7 +65,7 @@ type ConsumeStatsList struct {
 
 // ConsumeTimeSpanBody is the body of QUERY_CONSUME_TIME_SPAN.
 type ConsumeTimeSpanBody struct {
-	ConsumeTimeSpanSet []protocol.QueueTimeSpan `json:"consumeTimeSpanSet"`
+	ConsumeTimeSpanSet []QueueTimeSpan `json:"consumeTimeSpanSet"`
 }
 
 // ConsumeQueueData is one entry of a consume queue.
@@ -237,8 +237,28 @@ type ConsumerOffsetWrapper struct {
 	DataVersion *protocol.DataVersion      `json:"dataVersion"`
 }
 
-// DelayOffsetWrapper is the body of GET_ALL_DELAY_OFFSET: queue offsets by delay level.
-type DelayOffsetWrapper struct {
-	OffsetTable map[int32]int64       `json:"offsetTable"`
-	DataVersion *protocol.DataVersion `json:"dataVersion"`
+// GroupForbidden is the body of UPDATE_AND_GET_GROUP_FORBIDDEN.
+type GroupForbidden struct {
+	Topic    string `json:"topic"`
+	Group    string `json:"group"`
+	Readable bool   `json:"readable"`
+}
+
+// ConsumeMessageDirectlyResult is the body of CONSUME_MESSAGE_DIRECTLY. A number for ConsumeResult, as Go
+// clients send it, is the place of the name in Java's list.
+type ConsumeMessageDirectlyResult struct {
+	Order          bool     `json:"order"`
+	AutoCommit     bool     `json:"autoCommit"`
+	ConsumeResult  CMResult `json:"consumeResult"`
+	Remark         string   `json:"remark,omitempty"`
+	SpentTimeMills int64    `json:"spentTimeMills"`
+}
+
+// QueueTimeSpan is the stretch of time that one queue holds (QueueTimeSpan), in ms.
+type QueueTimeSpan struct {
+	MessageQueue     protocol.MessageQueue `json:"messageQueue"`
+	MinTimeStamp     int64                 `json:"minTimeStamp"`
+	MaxTimeStamp     int64                 `json:"maxTimeStamp"`
+	ConsumeTimeStamp int64                 `json:"consumeTimeStamp"`
+	DelayTime        int64                 `json:"delayTime"`
 }

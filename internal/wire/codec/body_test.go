@@ -38,8 +38,8 @@ func TestDecodeTolerance(t *testing.T) {
 		Ints  map[int32]string                  `json:"ints"`
 		Names map[string][]int64                `json:"names"`
 		MQ    map[protocol.MessageQueue]int64   `json:"mq"`
-		Lang  protocol.Language                 `json:"lang"`
-		CM    protocol.CMResult                 `json:"cm"`
+		Lang  Language                          `json:"lang"`
+		CM    CMResult                          `json:"cm"`
 		Raw   json.RawMessage                   `json:"raw"`
 		Sub   *protocol.SubscriptionGroupConfig `json:"sub"`
 		Old   bool                              `json:"droped" alias:"dropped"`
@@ -65,9 +65,9 @@ func TestDecodeTolerance(t *testing.T) {
 		`{"mq":{{"topic":"T","brokerName":"b","queueId":1}:7},"queue":{"$ref":"$.mq.null"}}`: {MQ: map[protocol.MessageQueue]int64{mq: 7}, Queue: mq},
 		`{"any":{"a.b@c":{"x":1},"d":{"$ref":"$.any.a\\.b\\@c"}}}`:                           {Any: map[string]map[string]int32{"a.b@c": {"x": 1}, "d": {"x": 1}}},
 		`{"list":["x",{"$ref":"$.list[0]"},{"$ref":"$['list'][1]"}]}`:                        {List: []string{"x", "x", "x"}},
-		`{"lang":"GO","cm":1}`:                                                               {Lang: protocol.Go, CM: protocol.CMLater},
-		`{"lang":12,"cm":"CR_COMMIT"}`:                                                       {Lang: protocol.Rust, CM: protocol.CMCommit},
-		`{"lang":"?","cm":null}`:                                                             {Lang: protocol.Other},
+		`{"lang":"GO","cm":1}`:                                                               {Lang: Go, CM: CMLater},
+		`{"lang":12,"cm":"CR_COMMIT"}`:                                                       {Lang: Rust, CM: CMCommit},
+		`{"lang":"?","cm":null}`:                                                             {Lang: Other},
 		`{"raw": {"a" : [1]} }`:                                                              {Raw: json.RawMessage(`{"a" : [1]}`)},
 		`{"dropped":true}`:                                                                   {Old: true},
 		`{"s":"a","s":"b"}`:                                                                  {S: "b"},
@@ -151,7 +151,7 @@ func TestDecodeErrors(t *testing.T) {
 	var l TopicList
 	require.ErrorContains(t, DecodeBody([]byte(`{"topicList":{}}`), &l), "an array is wanted, not an object")
 	require.ErrorContains(t, DecodeBody([]byte(`{"topicList":[{"$ref":"$.topicList[7]"}]}`), &l), "outside an array")
-	var r protocol.ConsumeMessageDirectlyResult
+	var r ConsumeMessageDirectlyResult
 	require.ErrorContains(t, DecodeBody([]byte(`{"consumeResult":9}`), &r), "consumeResult")
 	var b BrokerStatsItem
 	require.ErrorContains(t, DecodeBody([]byte(`{"tps":"fast"}`), &b), "is not a number")
@@ -159,11 +159,11 @@ func TestDecodeErrors(t *testing.T) {
 
 // Proves that a result may come as its place in Java's list, from the first to the last.
 func TestCMResultByPlace(t *testing.T) {
-	var r protocol.CMResult
+	var r CMResult
 	require.NoError(t, r.UnmarshalText([]byte("0")))
-	require.Equal(t, protocol.CMSuccess, r)
+	require.Equal(t, CMSuccess, r)
 	require.NoError(t, r.UnmarshalText([]byte("5")))
-	require.Equal(t, protocol.CMReturnNull, r)
+	require.Equal(t, CMReturnNull, r)
 	require.ErrorContains(t, r.UnmarshalText([]byte("6")), "no result")
 	require.ErrorContains(t, r.UnmarshalText([]byte("-1")), "no result")
 }
@@ -192,7 +192,7 @@ func TestTrapsOfTheBodies(t *testing.T) {
 	same(`{"offsetTable":[{"brokerName":"a","offset":7,"queueId":2,"topic":"T"}]}`, ResetOffsetCBody{[]QueueOffset{{protocol.MessageQueue{"T", "a", 2}, 7}}})
 	same(`{"dataVersion":{"counter":0,"stateVersion":0,"timestamp":0},"forbiddenTable":{},"subscriptionGroupTable":{}}`, protocol.SubscriptionGroupWrapper{})
 	same(`{"consumerIdList":[]}`, GetConsumerListResponseBody{})
-	same(`{"connectionSet":[{"clientAddr":"","clientId":"","language":"OTHER","version":0}]}`, protocol.ProducerConnection{[]protocol.Connection{{Language: 200}}})
+	same(`{"connectionSet":[{"clientAddr":"","clientId":"","language":"OTHER","version":0}]}`, protocol.ProducerConnection{[]protocol.Connection{{Language: Language(200).String()}}})
 	require.Equal(t, "T@b:3", protocol.MessageQueue{"T", "b", 3}.String())
 	require.Equal(t, protocol.DataVersion{2, 9, 4}, protocol.DataVersion{1, 5, 3}.Next(2, 9))
 }

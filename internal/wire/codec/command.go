@@ -31,7 +31,7 @@ type Field struct{ Key, Value []byte }
 // again and again stops allocating. Not for concurrent use.
 type Command struct {
 	Code      int32 // a RequestCode, or a ResponseCode when IsResponse
-	Language  protocol.Language
+	Language  Language
 	Version   int32 // see Version
 	Opaque    int32 // ties the answer to the request
 	Flag      int32 // bit 0 response, bit 1 one-way
@@ -140,7 +140,7 @@ func (c *Command) fitsBinary() bool {
 
 // NewRequest is a request without header fields or body. The sender sets the opaque.
 func NewRequest(code RequestCode) *Command {
-	return &Command{Code: int32(code), Language: protocol.Go, Version: Version}
+	return &Command{Code: int32(code), Language: Go, Version: Version}
 }
 
 // NewResponse answers req: same opaque, same header encoding.
@@ -156,7 +156,7 @@ func (c *Command) Respond(req *Command, code protocol.ResponseCode, remark strin
 	s := req.Serialize
 	c.Reset()
 	c.Code = int32(code)
-	c.Language = protocol.Go
+	c.Language = Go
 	c.Version = Version
 	c.Opaque = opaque
 	c.Flag = flagResponse

@@ -29,7 +29,7 @@ func parse(t *testing.T, b []byte) *Command {
 // form is written to the byte.
 func TestGoClientRequest(t *testing.T) {
 	c := parse(t, frame(protocol.JSON, `{"code":105,"language":"GO","version":317,"opaque":1,"flag":0,"remark":"","extFields":{"topic":"T"}}`, ""))
-	require.Equal(t, Command{Code: 105, Language: protocol.Go, Version: 317, Opaque: 1, Remark: []byte{}, Ext: []Field{{[]byte("topic"), []byte("T")}}}, Command{
+	require.Equal(t, Command{Code: 105, Language: Go, Version: 317, Opaque: 1, Remark: []byte{}, Ext: []Field{{[]byte("topic"), []byte("T")}}}, Command{
 		Code: c.Code, Language: c.Language, Version: c.Version, Opaque: c.Opaque, Remark: c.Remark, Ext: c.Ext})
 	require.False(t, c.IsOneway())
 	require.False(t, c.IsResponse())
@@ -37,7 +37,7 @@ func TestGoClientRequest(t *testing.T) {
 	require.NoError(t, err)
 	bin := parse(t, b[4:])
 	require.Equal(t, c.Ext, bin.Ext)
-	require.Equal(t, protocol.Go, bin.Language)
+	require.Equal(t, Go, bin.Language)
 	require.Equal(t, b, AppendCommand(nil, bin))
 }
 
@@ -49,7 +49,7 @@ func TestJSONHeader(t *testing.T) {
 	require.EqualValues(t, 310, c.Code)
 	require.EqualValues(t, 3, c.Flag)
 	require.EqualValues(t, -2147483648, c.Opaque)
-	require.Equal(t, protocol.Rust, c.Language)
+	require.Equal(t, Rust, c.Language)
 	require.Zero(t, c.Version)
 	require.Equal(t, "订 订", string(c.Remark))
 	require.Equal(t, "body", string(c.Body))
@@ -61,9 +61,9 @@ func TestJSONHeader(t *testing.T) {
 	for header, want := range map[string]Command{
 		`{}`: {},
 		`{"extFields":null,"remark":null,"code":1}`: {Code: 1},
-		`{"extFields":{},"language":"KLINGON"}`:     {Language: protocol.Other},
-		`{"language":300}`:                          {Language: protocol.Other},
-		`{"language":null}`:                         {Language: protocol.Java},
+		`{"extFields":{},"language":"KLINGON"}`:     {Language: Other},
+		`{"language":300}`:                          {Language: Other},
+		`{"language":null}`:                         {Language: Java},
 		`{"extFields":{"a":"1","a":"2"}}`:           {Ext: []Field{{[]byte("a"), []byte("1")}, {[]byte("a"), []byte("2")}}},
 		"{\"extFields\":{\"raw\":\"k\x01v\x02\"}}":  {Ext: []Field{{[]byte("raw"), []byte("k\x01v\x02")}}},
 		`{"deep":` + strings.Repeat("[", 9999) + strings.Repeat("]", 9999) + `,"code":7}`: {Code: 7},

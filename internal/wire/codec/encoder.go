@@ -25,7 +25,7 @@ func (e *encoder) begin(code, opaque, flag int32, remark string) {
 	e.at = len(e.dst)
 	e.dst = append(e.dst, 0, 0, 0, 0, 0, 0, 0, 0)
 	if e.ser == protocol.Binary && code == int32(int16(code)) {
-		e.dst = appendBinaryStart(e.dst, code, protocol.Go, Version, opaque, flag, len(remark))
+		e.dst = appendBinaryStart(e.dst, code, Go, Version, opaque, flag, len(remark))
 		e.dst = append(e.dst, remark...)
 		e.ext = len(e.dst)
 		e.dst = append(e.dst, 0, 0, 0, 0)
@@ -118,7 +118,7 @@ func (e *encoder) finish(opaque, flag int32, remark string, bodyBytes int) []byt
 		if e.some {
 			e.dst = append(e.dst, '}')
 		}
-		e.dst = appendJSONEnd(e.dst, protocol.Go, Version, opaque, flag, remark)
+		e.dst = appendJSONEnd(e.dst, Go, Version, opaque, flag, remark)
 	}
 	putLengths(e.dst[e.at:], e.ser, bodyBytes)
 	return e.dst

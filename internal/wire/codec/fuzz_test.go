@@ -69,7 +69,7 @@ func FuzzFields(f *testing.F) {
 			return
 		}
 		for _, s := range []protocol.Serialize{protocol.JSON, protocol.Binary} {
-			c := &Command{Code: code, Opaque: opaque, Language: protocol.Go, Version: Version, Flag: 1, Serialize: s}
+			c := &Command{Code: code, Opaque: opaque, Language: Go, Version: Version, Flag: 1, Serialize: s}
 			c.SetRemark(remark)
 			c.Add(key, value)
 			c.AddInt("n", int64(code))

@@ -80,7 +80,7 @@ func TestGoldenFrames(t *testing.T) {
 			c := command(t, m, name)
 			require.Equal(t, b, AppendCommand(nil, c), "%s: %q", name, b)
 			require.Equal(t, b, AppendCommand(nil, c.Clone()), name)
-			require.Equal(t, protocol.Java, c.Language)
+			require.Equal(t, Java, c.Language)
 			require.Equal(t, []int32{409, 479}[i], c.Version)
 			require.EqualValues(t, 20001, c.Opaque)
 			require.Equal(t, strings.HasPrefix(name, "answer "), c.IsResponse(), name)
@@ -265,7 +265,7 @@ func TestGoldenBodies(t *testing.T) {
 		"QueryConsumeTimeSpanBody":              func() any { return &ConsumeTimeSpanBody{} },
 		"QueryConsumeQueueResponseBody":         func() any { return &QueryConsumeQueueBody{} },
 		"ConsumerRunningInfo":                   func() any { return &ConsumerRunningInfo{} },
-		"ConsumeMessageDirectlyResult":          func() any { return &protocol.ConsumeMessageDirectlyResult{} },
+		"ConsumeMessageDirectlyResult":          func() any { return &ConsumeMessageDirectlyResult{} },
 	} {
 		for _, client := range clients {
 			s, ok := samples(t, client)[name]
@@ -360,12 +360,12 @@ func TestGoldenNames(t *testing.T) {
 		require.NoError(t, json.Unmarshal([]byte(m["LanguageCode names"].Body), &names))
 		require.GreaterOrEqual(t, len(names), 13)
 		for l, name := range names {
-			require.Equal(t, name, protocol.Language(l).String())
-			require.Equal(t, protocol.Language(l), protocol.ParseLanguage(strings.ToLower(name)))
+			require.Equal(t, name, Language(l).String())
+			require.Equal(t, Language(l), ParseLanguage(strings.ToLower(name)))
 		}
 	}
-	require.Equal(t, "OTHER", protocol.Language(127).String())
-	require.Equal(t, protocol.Other, protocol.ParseLanguage("COBOL"))
+	require.Equal(t, "OTHER", Language(127).String())
+	require.Equal(t, Other, ParseLanguage("COBOL"))
 	require.Equal(t, "HIGHER_VERSION", VersionName(-1))
 	require.Equal(t, "V5_3_3", VersionName(Version))
 	require.Equal(t, "999", RequestCode(999).String())

@@ -4,8 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
-
-	"rmq/remoting/protocol"
 )
 
 // minBinaryBytes is a binary header without remark and ext:
@@ -27,7 +25,7 @@ func (c *Command) parseBinary(b []byte) error {
 	}
 
 	c.Code = int32(int16(binary.BigEndian.Uint16(b)))
-	c.Language = protocol.Language(b[2])
+	c.Language = Language(b[2])
 	c.Version = int32(int16(binary.BigEndian.Uint16(b[3:])))
 	c.Opaque = int32(binary.BigEndian.Uint32(b[5:]))
 	c.Flag = int32(binary.BigEndian.Uint32(b[9:]))
@@ -87,7 +85,7 @@ func (c *Command) appendBinary(dst []byte) []byte {
 }
 
 // appendBinaryStart appends the fixed fields and the length of the remark.
-func appendBinaryStart(dst []byte, code int32, lang protocol.Language, version, opaque, flag int32, remark int) []byte {
+func appendBinaryStart(dst []byte, code int32, lang Language, version, opaque, flag int32, remark int) []byte {
 	dst = binary.BigEndian.AppendUint16(dst, uint16(code))
 	dst = append(dst, byte(lang))
 	dst = binary.BigEndian.AppendUint16(dst, uint16(min(version, math.MaxInt16)))

@@ -4,8 +4,6 @@ import (
 	"strconv"
 	"unicode/utf16"
 	"unicode/utf8"
-
-	"rmq/remoting/protocol"
 )
 
 // parseJSON reads a header that is a JSON object, members in any order, unknown ones skipped.
@@ -323,10 +321,10 @@ func (s *scanner) short() (n int32, ok bool) {
 	return 0, false
 }
 
-func (s *scanner) language() protocol.Language {
+func (s *scanner) language() Language {
 	text, ok := s.textValue()
 	if !ok {
-		return protocol.Java
+		return Java
 	}
 	if n, ok := parseInt(text, 32); ok {
 		return languageOf(n)
@@ -494,7 +492,7 @@ func appendJSONStart(dst []byte, code int32) []byte {
 	return strconv.AppendInt(append(dst, `{"code":`...), int64(code), 10)
 }
 
-func appendJSONEnd[T ~[]byte | ~string](dst []byte, lang protocol.Language, version, opaque, flag int32, remark T) []byte {
+func appendJSONEnd[T ~[]byte | ~string](dst []byte, lang Language, version, opaque, flag int32, remark T) []byte {
 	dst = append(dst, `,"flag":`...)
 	dst = strconv.AppendInt(dst, int64(flag), 10)
 	dst = append(dst, `,"language":"`...)
@@ -570,11 +568,11 @@ func decodeRune[T ~[]byte | ~string](text T, i int) (rune, int) {
 }
 
 // parseLanguage is [ParseLanguage] without an allocation for the names that clients send.
-func parseLanguage(name []byte) protocol.Language {
-	for l := range protocol.NodeJS + 1 {
+func parseLanguage(name []byte) Language {
+	for l := range NodeJS + 1 {
 		if string(name) == l.String() {
 			return l
 		}
 	}
-	return protocol.ParseLanguage(string(name))
+	return ParseLanguage(string(name))
 }

@@ -285,11 +285,6 @@ type ViewBrokerStatsHeader struct {
 	StatsKey  string `ext:"statsKey,required"`
 }
 
-// CommitLogReadModeHeader is the header of SET_COMMITLOG_READ_MODE.
-type CommitLogReadModeHeader struct {
-	Mode int32 `ext:"READ_AHEAD_MODE,required"` // 0 normal, 1 random
-}
-
 // RecallMessageHeader is the header of RECALL_MESSAGE.
 type RecallMessageHeader struct {
 	Group  string `ext:"producerGroup"`

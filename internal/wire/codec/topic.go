@@ -16,11 +16,29 @@ type TopicConfigList struct {
 // TopicConfigAndMapping is the body of GET_TOPIC_CONFIG (TopicConfigAndQueueMapping).
 type TopicConfigAndMapping struct {
 	protocol.TopicConfig
-	MappingDetail *protocol.TopicQueueMappingDetail `json:"mappingDetail"`
+	MappingDetail *TopicQueueMappingDetail `json:"mappingDetail"`
 }
 
 // TopicList is a list of topics (TopicList); BrokerAddr names a broker that has more.
 type TopicList struct {
 	BrokerAddr string   `json:"brokerAddr,omitempty"`
 	TopicList  []string `json:"topicList"`
+}
+
+// LogicQueueMappingItem is one stretch of a logical queue (LogicQueueMappingItem).
+type LogicQueueMappingItem struct {
+	Gen         int32  `json:"gen"`
+	QueueID     int32  `json:"queueId"`
+	BrokerName  string `json:"bname"`
+	LogicOffset int64  `json:"logicOffset"`
+	StartOffset int64  `json:"startOffset"`
+	EndOffset   int64  `json:"endOffset"`
+	TimeOfStart int64  `json:"timeOfStart"`
+	TimeOfEnd   int64  `json:"timeOfEnd"`
+}
+
+// TopicQueueMappingDetail is [TopicQueueMappingInfo] with the stretches (TopicQueueMappingDetail).
+type TopicQueueMappingDetail struct {
+	protocol.TopicQueueMappingInfo
+	HostedQueues map[int32][]LogicQueueMappingItem `json:"hostedQueues"`
 }

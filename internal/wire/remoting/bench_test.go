@@ -28,7 +28,7 @@ func (nullHandler) Serve(c *remoting.Conn, req *codec.Command) {
 	if req.IsOneway() {
 		return
 	}
-	resp := codec.Command{Language: protocol.Go, Version: codec.Version, Opaque: req.Opaque, Flag: 1, Serialize: req.Serialize}
+	resp := codec.Command{Language: codec.Go, Version: codec.Version, Opaque: req.Opaque, Flag: 1, Serialize: req.Serialize}
 	c.End(codec.AppendCommand(c.Begin(), &resp))
 }
 
@@ -105,7 +105,7 @@ func (h *laterHandler) answer() {
 		items, h.items = h.items, items[:0]
 		h.mu.Unlock()
 		for _, it := range items {
-			resp := codec.Command{Language: protocol.Go, Version: codec.Version, Opaque: it.opaque, Flag: 1, Serialize: protocol.Binary}
+			resp := codec.Command{Language: codec.Go, Version: codec.Version, Opaque: it.opaque, Flag: 1, Serialize: protocol.Binary}
 			it.c.End(codec.AppendCommand(it.c.Begin(), &resp))
 		}
 	}

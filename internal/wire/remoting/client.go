@@ -259,9 +259,6 @@ func (cl *Client) Oneway(ctx context.Context, addr string, req *codec.Command) e
 	}
 }
 
-// Conns appends the open connections to dst.
-func (cl *Client) Conns(dst []*Conn) []*Conn { return cl.ep.snapshot(dst) }
-
 // Stats sums up what the client did.
 func (cl *Client) Stats() Stats { return cl.ep.statistics() }
 

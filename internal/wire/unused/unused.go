@@ -9,19 +9,20 @@ import (
 
 	"rmq/internal/base/config"
 	"rmq/internal/server/quota"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
 
 var groupKeys = append(quota.Keys(quota.GroupReceive),
-	protocol.AttrPriorityFactor,
-	protocol.AttrLiteTopic,
-	protocol.AttrLiteModel,
-	protocol.AttrLiteQuota,
-	protocol.AttrLiteEvents,
-	protocol.AttrLiteWildcard,
-	protocol.AttrLiteResetExclusive,
-	protocol.AttrLiteResetUnsubscribe,
+	codec.AttrPriorityFactor,
+	codec.AttrLiteTopic,
+	codec.AttrLiteModel,
+	codec.AttrLiteQuota,
+	codec.AttrLiteEvents,
+	codec.AttrLiteWildcard,
+	codec.AttrLiteResetExclusive,
+	codec.AttrLiteResetUnsubscribe,
 )
 
 // OfGroup returns a warning for each attribute of a consumer group that is stored and has no effect.
@@ -32,10 +33,10 @@ func OfGroup(attributes map[string]string) []string {
 			return "use one of " + strings.Join(groupKeys, ", ")
 		case nearest != key:
 			return "did you mean " + nearest + "?"
-		case key == protocol.AttrLiteEvents:
+		case key == codec.AttrLiteEvents:
 			return "only Apache's broker uses it"
-		case strings.HasPrefix(key, "lite.sub.") && attributes[protocol.AttrLiteTopic] == "":
-			return "it needs " + protocol.AttrLiteTopic
+		case strings.HasPrefix(key, "lite.sub.") && attributes[codec.AttrLiteTopic] == "":
+			return "it needs " + codec.AttrLiteTopic
 		}
 		return ""
 	})
@@ -45,7 +46,7 @@ func OfGroup(attributes map[string]string) []string {
 func OfTopic(c *protocol.TopicConfig) []string {
 	return explain(c.Attributes, func(key string) string {
 		switch {
-		case key == protocol.AttrLiteExpiration && c.LiteExpiration() > 0 && c.MessageType() != protocol.TypeLite:
+		case key == protocol.AttrLiteExpiration && codec.LiteExpiration(c) > 0 && c.MessageType() != protocol.TypeLite:
 			return "it needs message.type=LITE"
 		case quota.IsKey(key) && strings.HasPrefix(c.TopicName, message.RetryPrefix):
 			return "retries count towards no send quota, so give the consumer group a quota"

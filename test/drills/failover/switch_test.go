@@ -13,7 +13,6 @@ import (
 	"rmq/internal/lab/labtest"
 	"rmq/internal/server/health"
 	"rmq/internal/wire/codec"
-	"rmq/remoting/protocol"
 	"rmq/replication/modes"
 )
 
@@ -113,7 +112,7 @@ func TestDrainingSlaveHandsBack(t *testing.T) {
 
 	// Only one of Apache's clients makes a node drain, even with a bad request.
 	pull := codec.NewRequest(codec.RequestPullMessage)
-	pull.Language = protocol.Java
+	pull.Language = codec.Java
 	_, err := p.call(t.Context(), slave, pull)
 	require.ErrorContains(t, err, "consumerGroup")
 	stopped := make(chan error, 1)

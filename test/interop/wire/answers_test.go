@@ -31,7 +31,7 @@ type question struct {
 func (q *question) ask(t *testing.T, conn *remoting.Conn) *codec.Command {
 	t.Helper()
 	req := codec.NewRequest(q.code)
-	req.Language, req.Version = protocol.Java, codec.Version
+	req.Language, req.Version = codec.Java, codec.Version
 	for _, kv := range strings.Fields(q.ext) {
 		k, v, _ := strings.Cut(kv, "=")
 		req.Add(k, strings.ReplaceAll(v, "~", " "))

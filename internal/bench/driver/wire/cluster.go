@@ -14,9 +14,9 @@ import (
 	"rmq/internal/lab/wan"
 	"rmq/internal/measure/factor"
 	"rmq/internal/measure/results"
+	"rmq/internal/replica/status"
 	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
-	"rmq/replication"
 )
 
 // loaded is the cluster under load: child processes, or an external cluster, which rmqbench has not started.
@@ -230,7 +230,7 @@ func Count(c *cluster.Cluster, client *remoting.Client, to *harness.Counters, le
 		if prepared != nil {
 			to.PreparedBytes += *prepared
 		}
-		status, hops, reported := replication.ParseInfo(table)
+		st, hops, reported := status.ParseInfo(table)
 		if v := number("logOrderViolations"); v != nil {
 			// Each node answers for its own part of the promise, so the violations add up.
 			to.EarlyAcks = results.Ptr(*v + value(to.EarlyAcks))
@@ -254,7 +254,7 @@ func Count(c *cluster.Cluster, client *remoting.Client, to *harness.Counters, le
 			to.Replicas = &harness.Replicas{}
 		}
 		r := to.Replicas
-		node := harness.ReplicaNode{ID: n.ID, LogBytes: status.Written, Flushes: number("logFlushTimes")}
+		node := harness.ReplicaNode{ID: n.ID, LogBytes: st.Written, Flushes: number("logFlushTimes")}
 		if own.DiskBytes != nil && prepared != nil {
 			node.Written = *own.DiskBytes
 			node.Prepared = *prepared
@@ -265,7 +265,7 @@ func Count(c *cluster.Cluster, client *remoting.Client, to *harness.Counters, le
 			continue
 		}
 		addLeader(r, n.ID, table)
-		hops.Each(func(name string, h replication.Hop) {
+		hops.Each(func(name string, h status.Hop) {
 			r.Hops = append(r.Hops, harness.ReplicaHop{
 				Name:  name,
 				Count: h.Count,

@@ -6,8 +6,8 @@ import (
 
 	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/replica/status"
 	"rmq/internal/server/witness"
-	"rmq/replication"
 )
 
 // addLeader adds the lag of a leader to r, and its partner under automatic failover, from its runtime information.
@@ -16,7 +16,7 @@ func addLeader(r *harness.Replicas, master string, table map[string]string) {
 		r.Unpaired = r.Unpaired || s.Partner == ""
 		r.Pairing += fmt.Sprint(master, "/", s.Changes)
 	}
-	status, _, _ := replication.ParseInfo(table)
+	status, _, _ := status.ParseInfo(table)
 	r.Unflushed = max(r.Unflushed, status.Written-status.Durable)
 	for _, p := range status.Peers {
 		r.LagBytes = max(r.LagBytes, p.LagBytes)

@@ -52,6 +52,6 @@ func TestScanChangesNothing(t *testing.T) {
 	before := files()
 	a := ledger.NewAuditor(1, &ledger.Books{})
 	require.NoError(t, new(session).scan(t.Context(), a, n))
-	require.Contains(t, a.Outcome().Note, "corrupt or missing")
+	require.Contains(t, ledger.Outcome(a).Note, "corrupt or missing")
 	require.Equal(t, before, files())
 }

@@ -266,7 +266,7 @@ func (n *sender) finish(sl *slot, timing *sendtime.Timing, err error) {
 			continue
 		}
 		n.s.count(sl.size)
-		sl.op.CompleteTimed(timing, &l.way)
+		harness.CompleteTimed(sl.op, timing, &l.way)
 	}
 }
 

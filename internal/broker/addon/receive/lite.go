@@ -20,6 +20,7 @@ import (
 	"rmq/internal/broker/core/tables"
 	"rmq/internal/disk/format"
 	"rmq/internal/disk/topicdirs"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -183,7 +184,7 @@ func (s *liteTopics) start(topic string) *liteParent {
 		Append: func(body []byte) { s.AppendExpiry(topic, body) },
 		Expiration: func() time.Duration {
 			if c := svc.meta.Topics.Get(topic); c != nil {
-				return time.Duration(c.LiteExpiration()) * time.Minute
+				return time.Duration(codec.LiteExpiration(c)) * time.Minute
 			}
 			return 0
 		},

@@ -49,7 +49,7 @@ func (svc *Service) LiteGroups() map[string][]string {
 	}
 	groups, _, _ := svc.meta.Groups.Snapshot()
 	for _, g := range groups {
-		if topic := g.LiteParent(); parents[topic] != nil {
+		if topic := codec.LiteParent(g); parents[topic] != nil {
 			bound[topic] = append(bound[topic], g.GroupName)
 		}
 	}
@@ -85,7 +85,7 @@ func (svc *Service) brokerLiteInfo(x *rpc.Exchange, _ *rpc.NoHeader) error {
 	}
 	for topic := range *svc.Lites.parents.Load() {
 		if c := svc.meta.Topics.Get(topic); c != nil {
-			info.TopicMeta[topic] = c.LiteExpiration()
+			info.TopicMeta[topic] = codec.LiteExpiration(c)
 		}
 	}
 
@@ -111,7 +111,7 @@ func (svc *Service) parentTopicInfo(x *rpc.Exchange, h *codec.ParentTopicHeader)
 	}
 	info := codec.ParentTopicInfo{
 		Topic:          h.Topic,
-		TTL:            c.LiteExpiration(),
+		TTL:            codec.LiteExpiration(c),
 		Groups:         append([]string{}, svc.LiteGroups()[h.Topic]...),
 		LmqNum:         int64(svc.Lites.Count()),
 		LiteTopicCount: int64(index.Len()),
@@ -154,7 +154,7 @@ func (svc *Service) liteTopicInfo(x *rpc.Exchange, h *codec.LiteTopicHeader) err
 	// A wildcard group has no subscriptions to list: all its members get every lite topic.
 	for _, group := range svc.LiteGroups()[h.ParentTopic] {
 		clients := svc.Lites.subs.Subscribers(lite.Binding{Group: group, Topic: h.ParentTopic}, id)
-		if g := svc.meta.Groups.Get(group); g != nil && g.LiteWildcard() {
+		if g := svc.meta.Groups.Get(group); g != nil && codec.LiteWildcard(g) {
 			clients = []string{"*"}
 		}
 		for _, client := range clients {
@@ -171,9 +171,9 @@ func (svc *Service) boundGroup(name string) (*protocol.SubscriptionGroupConfig, 
 	if g == nil {
 		return nil, metadata.NoGroup(name)
 	}
-	if g.LiteParent() == "" {
+	if codec.LiteParent(g) == "" {
 		return nil, reject.Invalidf("consumer group %s consumes no lite topics: it has no attribute %s",
-			name, protocol.AttrLiteTopic)
+			name, codec.AttrLiteTopic)
 	}
 	return g, nil
 }
@@ -184,9 +184,9 @@ func (svc *Service) liteClientInfo(x *rpc.Exchange, h *codec.LiteClientHeader) e
 	if err != nil {
 		return err
 	}
-	if g.LiteParent() != h.ParentTopic {
+	if codec.LiteParent(g) != h.ParentTopic {
 		return reject.Invalidf("consumer group %s is bound to the topic %s, not to %.255s",
-			h.Group, g.LiteParent(), h.ParentTopic)
+			h.Group, codec.LiteParent(g), h.ParentTopic)
 	}
 
 	info := codec.LiteClientInfo{
@@ -277,7 +277,7 @@ func (s *liteTopics) lagOf(g *protocol.SubscriptionGroupConfig) (lag liteLags) {
 
 // OldestOf returns the offset in the parent of the oldest message that a group may not have acknowledged.
 func (s *liteTopics) OldestOf(g *protocol.SubscriptionGroupConfig) int64 {
-	x := s.Index(g.LiteParent())
+	x := s.Index(codec.LiteParent(g))
 	if x == nil {
 		return 0
 	}
@@ -300,7 +300,7 @@ func (s *liteTopics) eachBehind(
 	g *protocol.SubscriptionGroupConfig,
 	f func(x *lite.Index, id lite.ID, last int64, open pop.Tally),
 ) (looked int) {
-	b := lite.Binding{Group: g.GroupName, Topic: g.LiteParent()}
+	b := lite.Binding{Group: g.GroupName, Topic: codec.LiteParent(g)}
 	x := s.Index(b.Topic)
 	if x == nil {
 		return 0
@@ -311,7 +311,7 @@ func (s *liteTopics) eachBehind(
 			f(x, id, last, s.tally(b, id))
 		}
 	}
-	if g.LiteWildcard() {
+	if codec.LiteWildcard(g) {
 		x.Each(look)
 		return looked
 	}
@@ -406,7 +406,7 @@ func (svc *Service) liteGroupInfo(x *rpc.Exchange, h *codec.LiteGroupHeader) err
 	if err != nil {
 		return err
 	}
-	b := lite.Binding{Group: h.Group, Topic: g.LiteParent()}
+	b := lite.Binding{Group: h.Group, Topic: codec.LiteParent(g)}
 	index, err := svc.currentIndex(b.Topic)
 	if err != nil {
 		return err

@@ -76,7 +76,7 @@ func (svc *Service) popLite(c *remoting.Conn, req *codec.Command) *codec.Command
 	call.reader = lite.Reader{
 		Binding:  lite.Binding{Group: h.ConsumerGroup, Topic: h.Topic},
 		Client:   h.ClientID,
-		Wildcard: group.LiteWildcard(),
+		Wildcard: codec.LiteWildcard(group),
 	}
 	call.repeat()
 	call.Run()
@@ -111,6 +111,7 @@ func (p *liteCall) Run() {
 	default:
 	}
 
+	p.term = svc.lead.Term()
 	x := svc.Lites.Index(p.reader.Topic)
 	switch {
 	case !svc.lead.Writes():

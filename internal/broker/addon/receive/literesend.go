@@ -6,6 +6,7 @@ import (
 	"rmq/internal/broker/core/msgstore"
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/reject"
+	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -13,7 +14,7 @@ import (
 // Reopen gives a message, or the original of a dead letter, to a group of lite topics once more. Such a group reads no
 // retry topic, because the message must reach the subscribers of its lite topic. d is the draft of the retry.
 func (s *liteTopics) Reopen(g *protocol.SubscriptionGroupConfig, d *msgstore.Draft) error {
-	b := lite.Binding{Group: g.GroupName, Topic: g.LiteParent()}
+	b := lite.Binding{Group: g.GroupName, Topic: codec.LiteParent(g)}
 	if !s.svc.lead.Writes() {
 		return lead.ErrNotWriting
 	}

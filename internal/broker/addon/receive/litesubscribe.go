@@ -51,13 +51,13 @@ func (svc *Service) liteGroup(name, topic, client string) (*protocol.Subscriptio
 		return nil, err
 	}
 
-	fix := fmt.Sprintf("mqadmin updateSubGroup -g %.255s --attributes +%s=%s", name, protocol.AttrLiteTopic, topic)
-	g := svc.meta.Groups.FindWith(name, map[string]string{protocol.AttrLiteTopic: topic})
+	fix := fmt.Sprintf("mqadmin updateSubGroup -g %.255s --attributes +%s=%s", name, codec.AttrLiteTopic, topic)
+	g := svc.meta.Groups.FindWith(name, map[string]string{codec.AttrLiteTopic: topic})
 	switch {
 	case g == nil:
 		return nil, reject.Errorf(protocol.ResponseSubscriptionGroupNotExist,
 			"there is no such consumer group: create it with %s", fix)
-	case g.LiteParent() != topic:
+	case codec.LiteParent(g) != topic:
 		return nil, reject.Invalidf("consumer group %s is not bound to the topic %s: use another one, or %s",
 			name, topic, fix)
 	case !svc.Lites.subs.HasRoom(lite.Binding{Group: name, Topic: topic}, client):
@@ -70,6 +70,7 @@ func (svc *Service) liteGroup(name, topic, client string) (*protocol.Subscriptio
 
 // subscribeLite answers 200071: clients change the lite topics that they consume.
 func (svc *Service) subscribeLite(x *rpc.Exchange, _ *rpc.NoHeader) error {
+	term := svc.lead.Term()
 	var b codec.LiteSubscriptionBody
 	if err := codec.DecodeBody(x.Req.Body, &b); err != nil {
 		return reject.Invalidf("subscriptions to lite topics: %v", err)
@@ -95,7 +96,7 @@ func (svc *Service) subscribeLite(x *rpc.Exchange, _ *rpc.NoHeader) error {
 	if err := svc.Pops.save(); err != nil {
 		return err
 	}
-	return svc.saveState(&svc.Lites.saver)
+	return svc.saveState(&svc.Lites.saver, term)
 }
 
 // changeSubscription applies one action of a client to its subscriptions.
@@ -115,8 +116,8 @@ func (svc *Service) changeSubscription(conn *remoting.Conn, s *codec.LiteSubscri
 		Client:    s.ClientID,
 		Conn:      conn,
 		Names:     s.LiteTopicSet,
-		Exclusive: group.LiteExclusive(),
-		Quota:     int(group.LiteQuota()),
+		Exclusive: codec.LiteExclusive(group),
+		Quota:     int(codec.LiteQuota(group)),
 		Limit:     svc.Conf().MaxLiteSubscriptions,
 	}
 	if svc.Memory.Level() >= memory.Short {
@@ -128,14 +129,14 @@ func (svc *Service) changeSubscription(conn *remoting.Conn, s *codec.LiteSubscri
 	case adds && !group.ConsumeEnable:
 		return reject.Errorf(protocol.ResponseNoPermission,
 			"consumer group %s may not consume: see mqadmin updateSubGroup -s true", s.Group)
-	case s.Action == codec.LitePartialAdd && group.LiteWildcard() && len(r.Names) > 0:
+	case s.Action == codec.LitePartialAdd && codec.LiteWildcard(group) && len(r.Names) > 0:
 		return reject.Errorf(protocol.ResponseIllegalOperation,
-			"consumer group %s gets all lite topics (%s), and subscribes to none", s.Group, protocol.AttrLiteWildcard)
-	case adds && group.LiteWildcard():
+			"consumer group %s gets all lite topics (%s), and subscribes to none", s.Group, codec.AttrLiteWildcard)
+	case adds && codec.LiteWildcard(group):
 		// A wildcard group gets every lite topic, so there is nothing to record.
 		return nil
 	case s.Action == codec.LitePartialAdd:
-		replay := group.Attributes[protocol.AttrLiteResetExclusive] == "true"
+		replay := group.Attributes[codec.AttrLiteResetExclusive] == "true"
 		return svc.Lites.add(r, s.OffsetOption, replay)
 	case s.Action == codec.LiteCompleteAdd:
 		added, lost, err := svc.Lites.subs.Replace(r)
@@ -144,7 +145,7 @@ func (svc *Service) changeSubscription(conn *remoting.Conn, s *codec.LiteSubscri
 		return err
 	case s.Action == codec.LitePartialRemove:
 		for _, id := range svc.Lites.subs.Remove(r) {
-			if group.Attributes[protocol.AttrLiteResetUnsubscribe] == "true" {
+			if group.Attributes[codec.AttrLiteResetUnsubscribe] == "true" {
 				svc.Lites.move(r.Binding, id, 0)
 			}
 		}

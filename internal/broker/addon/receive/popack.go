@@ -81,24 +81,23 @@ func (svc *Service) delivered(h *codec.AckMessageHeader) (d delivery, err error)
 
 // save blocks until all changes so far are in the log.
 func (s *PopState) save() error {
-	return s.svc.saveState(&s.Saver)
+	return s.svc.saveState(&s.Saver, s.svc.lead.Term())
 }
 
-// saveAck is save for a job of [rpc.FamilyAck].
-func (s *PopState) saveAck() error {
+// saveAck is save for a job of [rpc.FamilyAck], which has begun in term.
+func (s *PopState) saveAck(term *lead.Term) error {
 	defer s.svc.mux.StepAside(rpc.FamilyAck).Return()
-	return s.save()
+	return s.svc.saveState(&s.Saver, term)
 }
 
-// saveState saves a table of consumers. During a change of leader its error makes clients retry, which is safe for
-// their requests.
-func (svc *Service) saveState(s *tables.Saver) error {
-	led := svc.Pops.led.Load()
+// saveState saves a table of consumers. term is that from before the caller's changes. During a change of leader the error
+// makes clients retry, which is safe for their requests.
+func (svc *Service) saveState(s *tables.Saver, term *lead.Term) error {
 	err := s.Save()
 	switch {
 	case !svc.lead.Writes(): // another node leads by now, and may lack the changes
 		return lead.ErrNotWriting
-	case svc.Pops.led.Load() != led: // this node has resigned meanwhile, and has read its tables again without them
+	case svc.lead.Term() != term: // this node has resigned meanwhile, and has read its tables again without them
 		return lead.ErrNotWriting
 	case err == nil || reject.Stored(err):
 		return nil
@@ -110,6 +109,7 @@ func (svc *Service) saveState(s *tables.Saver) error {
 
 // ackMessage answers 200051: it acknowledges one message.
 func (svc *Service) ackMessage(_ *rpc.Exchange, h *codec.AckMessageHeader) error {
+	term := svc.lead.Term()
 	d, err := svc.delivered(h)
 	switch {
 	case h.DeadLetter && errors.Is(err, errTaken):
@@ -125,7 +125,7 @@ func (svc *Service) ackMessage(_ *rpc.Exchange, h *codec.AckMessageHeader) error
 	}
 
 	svc.PopHolds.offer(d.q, true)
-	if err := svc.Pops.saveAck(); err != nil {
+	if err := svc.Pops.saveAck(term); err != nil {
 		return err
 	}
 	svc.Pops.progress(d.q)
@@ -134,6 +134,7 @@ func (svc *Service) ackMessage(_ *rpc.Exchange, h *codec.AckMessageHeader) error
 
 // batchAck answers 200151: it acknowledges messages of several pops.
 func (svc *Service) batchAck(x *rpc.Exchange, _ *rpc.NoHeader) error {
+	term := svc.lead.Term()
 	var b codec.BatchAckBody
 	if err := codec.DecodeBody(x.Req.Body, &b); err != nil {
 		return fmt.Errorf("messages to acknowledge: %w", err)
@@ -174,7 +175,7 @@ func (svc *Service) batchAck(x *rpc.Exchange, _ *rpc.NoHeader) error {
 	}
 
 	// One save covers the batch. The valid receipts count even if the answer reports others as outdated.
-	if err := svc.Pops.saveAck(); err != nil {
+	if err := svc.Pops.saveAck(term); err != nil {
 		return err
 	}
 	for _, q := range queues {
@@ -196,6 +197,7 @@ func (svc *Service) pollingInfo(x *rpc.Exchange, h *codec.PollingInfoHeader) err
 
 // changeInvisibleTime answers 200053: it sets a new time for the redelivery of a message.
 func (svc *Service) changeInvisibleTime(x *rpc.Exchange, h *codec.ChangeInvisibleTimeHeader) error {
+	term := svc.lead.Term()
 	d, err := svc.delivered(&codec.AckMessageHeader{
 		ConsumerGroup: h.ConsumerGroup,
 		Topic:         h.Topic,
@@ -224,7 +226,7 @@ func (svc *Service) changeInvisibleTime(x *rpc.Exchange, h *codec.ChangeInvisibl
 	if due <= now.UnixMilli() {
 		svc.PopHolds.offer(d.q, false)
 	}
-	if err := svc.Pops.saveAck(); err != nil {
+	if err := svc.Pops.saveAck(term); err != nil {
 		return err
 	}
 	if d.q.IsLite() {

@@ -14,6 +14,7 @@ import (
 	"rmq/internal/base/memory"
 	"rmq/internal/broker/addon/receive/pop"
 	"rmq/internal/broker/core/clients"
+	"rmq/internal/broker/core/lead"
 	"rmq/internal/broker/core/longpoll"
 	"rmq/internal/broker/core/pull"
 	"rmq/internal/broker/core/reject"
@@ -52,6 +53,7 @@ type popCall struct {
 	conn   *remoting.Conn
 	cs     *popConn
 	req    *codec.Command
+	term   *lead.Term // in which the current attempt has begun
 	h      codec.PopMessageHeader
 	filter pull.PullParams // topic, group and subscription
 	screen pull.Screen     // of the queue that is being read
@@ -236,6 +238,7 @@ func (p *popCall) Run() {
 	onCold := p.cold
 	p.cold = false
 	// The leader may have changed while the call was held.
+	p.term = svc.lead.Term()
 	svc.popping.Add(1)
 	defer svc.popping.Add(-1)
 	if !svc.lead.Settled() && p.relay() {
@@ -394,7 +397,7 @@ func (p *popCall) save(reading *memory.Reading, onCold bool) bool {
 	if !onCold && (reading.Counted() || p.body.bytes <= rpc.AsideBytes) {
 		defer p.s.svc.mux.StepAside(rpc.FamilyPull).Return()
 	}
-	err := p.s.save()
+	err := p.s.svc.saveState(&p.s.Saver, p.term)
 	if err != nil {
 		p.takeBack(reject.Of(err))
 	}
@@ -476,7 +479,7 @@ func (p *popCall) listQueues() {
 func (p *popCall) byPriority() bool {
 	return p.filter.Topic.MessageType() == protocol.TypePriority &&
 		!p.h.Order &&
-		rand.Int64N(100) < p.filter.Group.PriorityFactor()
+		rand.Int64N(100) < codec.PriorityFactor(p.filter.Group)
 }
 
 // takeScreened is take past the retries to which the user has no right. They become dead letters outside the queue's lock.

@@ -10,6 +10,7 @@ import (
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/broker/core/tablelog"
 	"rmq/internal/broker/core/tables"
+	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
 )
@@ -201,7 +202,7 @@ func (s *PopState) advance(q *pop.Queue, now time.Time) bool {
 // lastDelivery returns the number of deliveries after which a message goes to the dead letters of the group.
 func (s *PopState) lastDelivery(group string) int32 {
 	if g := s.svc.meta.Groups.Get(group); g != nil {
-		return g.MaxDeliveries()
+		return codec.MaxDeliveries(g)
 	}
 	return 17
 }

@@ -29,10 +29,10 @@ import (
 	"rmq/internal/broker/core/tablelog"
 	"rmq/internal/broker/core/tables"
 	"rmq/internal/disk/objectstore"
+	"rmq/internal/replica/control"
 	"rmq/internal/replica/ha"
 	"rmq/internal/server/health"
 	"rmq/remoting/protocol"
-	"rmq/replication"
 )
 
 // The table with the manifest of the bucket.
@@ -360,7 +360,7 @@ func (svc *Service) skipped() int64 {
 }
 
 // skipped counts the generations between the newest one and the last one before it that has a record.
-func skipped(reigns []replication.Reign) int64 {
+func skipped(reigns []control.Reign) int64 {
 	last := len(reigns) - 1
 	for i := last - 1; i >= 0; i-- {
 		steps := reigns[last].Epoch/ha.PromotionStep - reigns[i].Epoch/ha.PromotionStep

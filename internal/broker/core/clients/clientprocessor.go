@@ -129,7 +129,7 @@ func (svc *Service) consumerHeartbeat(ch ClientChannel, d *codec.ConsumerData, w
 	var attributes map[string]string
 	if d.MessageModel == codec.LiteSelective && len(d.SubscriptionDataSet) > 0 {
 		topic := d.SubscriptionDataSet[0].Topic
-		attributes = map[string]string{protocol.AttrLiteTopic: topic}
+		attributes = map[string]string{codec.AttrLiteTopic: topic}
 	}
 	if svc.meta.Groups.Get(d.GroupName) == nil { // the group and its retry topic are about to be saved
 		defer svc.mux.StepAside(rpc.FamilyHeartbeat).Return()

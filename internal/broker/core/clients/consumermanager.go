@@ -36,7 +36,7 @@ type ClientChannel struct {
 	Conn     clientConn
 	ClientID string
 	User     string // the user who signed its heartbeat; "" if no signature is required
-	Language protocol.Language
+	Language codec.Language
 	Version  int32
 	Protocol string    // "" for remoting, see [codec.ExtProtocol]
 	Seen     time.Time // last heartbeat; guarded by the manager
@@ -296,11 +296,6 @@ func (m *ConsumerManager) leave(conn clientConn, group string, notify bool) []*C
 	return m.toNotify(g)
 }
 
-// Closed takes the client of a connection out of all its groups, as soon as the connection has closed.
-func (m *ConsumerManager) Closed(conn clientConn) {
-	m.closed(conn)
-}
-
 // closed implements Closed, and returns the groups in which the client has no other connection.
 func (m *ConsumerManager) closed(conn clientConn) (gone []formerMember) {
 	m.mu.Lock()
@@ -459,7 +454,7 @@ func (c *ClientChannel) Connection() protocol.Connection {
 	return protocol.Connection{
 		ClientID:   c.ClientID,
 		ClientAddr: c.Conn.RemoteAddr().String(),
-		Language:   c.Language,
+		Language:   c.Language.String(),
 		Version:    c.Version,
 		Protocol:   c.Protocol,
 	}

@@ -540,31 +540,6 @@ func (m *ConsumerOffsetManager) RemoveIf(match func(g *GroupOffsets) bool) {
 	}
 }
 
-// Clone gives dest the committed offsets that src has in a topic.
-func (m *ConsumerOffsetManager) Clone(src, dest, topic string) {
-	for id, offset := range m.Offsets(src, topic) {
-		if q := m.group(dest, topic).queue(id); q != nil {
-			q.mu.Lock()
-			q.committed = offset
-			q.set = m.clock().UnixMilli()
-			q.mu.Unlock()
-			m.Saver.Changed()
-		}
-	}
-}
-
-// Snapshot returns all committed offsets, by topic@group and queue, with the version of the table.
-func (m *ConsumerOffsetManager) Snapshot() (map[string]map[int32]int64, protocol.DataVersion) {
-	out := map[string]map[int32]int64{}
-	m.Table.Each(func(key string, g *GroupOffsets) bool {
-		if offsets := g.committed(); offsets != nil {
-			out[key] = offsets
-		}
-		return true
-	})
-	return out, m.DataVersion()
-}
-
 // DataVersion returns the version of the table.
 func (m *ConsumerOffsetManager) DataVersion() protocol.DataVersion {
 	m.mu.Lock()

@@ -79,15 +79,6 @@ func TestOffsetsModel(t *testing.T) {
 				require.Equal(rt, want, got)
 				delete(model.resets, k)
 			},
-			"clone": func(rt *rapid.T) {
-				k := key.Draw(rt, "key")
-				m.Offsets.Clone(k.group, "h", k.topic)
-				for from, to := range model.committed {
-					if from.group == k.group && from.topic == k.topic {
-						model.committed[offsetKey{"h", from.topic, from.queue}] = to
-					}
-				}
-			},
 			"remove": func(rt *rapid.T) {
 				k := key.Draw(rt, "key")
 				if rapid.Bool().Draw(rt, "topic") {
@@ -228,7 +219,10 @@ func TestOffsetsMerge(t *testing.T) {
 	clock.Advance(time.Second)
 	o.Reset("g", "T", 2, 3)
 	o.TakeReset([]byte("g"), []byte("T"), 2)
-	o.Clone("g", "h", "T")
+	for id, offset := range o.Offsets("g", "T") {
+		o.Reset("h", "T", id, offset)
+		o.TakeReset([]byte("h"), []byte("T"), id)
+	}
 	require.Equal(t, 2, o.Merge([]LocalOffset{
 		{"g", "T", 0, 20, then}, {"g", "T", 1, 5, then}, {"g", "T", 2, 20, then}, {"h", "T", 3, 20, then}, {"k", "T", 0, 7, then},
 	}))

@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"rmq/internal/broker/core/reject"
+	"rmq/internal/replica/control"
 	"rmq/internal/replica/ha"
-	"rmq/replication"
 )
 
 // A change of master without a loss adds no bound, but those of an earlier loss still apply. So each master sends its
@@ -89,7 +89,7 @@ func (svc *Service) hasPairBounds() bool {
 }
 
 // reigns returns the reigns of the masters in the log, nil if they are not known.
-func (svc *Service) reigns() []replication.Reign {
+func (svc *Service) reigns() []control.Reign {
 	if svc.lead.Can.Chronicle == nil || svc.lead.Mode().Consensus() {
 		return nil
 	}
@@ -102,7 +102,7 @@ func (svc *Service) reigns() []replication.Reign {
 
 // isPromotion reports whether the master has changed between two reigns. Only that takes the epoch past a multiple of
 // PromotionStep.
-func isPromotion(before, after replication.Reign) bool {
+func isPromotion(before, after control.Reign) bool {
 	return after.Epoch/ha.PromotionStep > before.Epoch/ha.PromotionStep
 }
 
@@ -126,14 +126,14 @@ func (svc *Service) ownReign() succession {
 }
 
 // lastPromotion returns the reign that began with the last change of master. Without one its start is below 0.
-func (svc *Service) lastPromotion() replication.Reign {
+func (svc *Service) lastPromotion() control.Reign {
 	reigns := svc.reigns()
 	for i := len(reigns) - 1; i > 0; i-- {
 		if isPromotion(reigns[i-1], reigns[i]) {
 			return reigns[i]
 		}
 	}
-	return replication.Reign{Start: -1}
+	return control.Reign{Start: -1}
 }
 
 // PromotedAt returns the end of the log at the last promotion of a slave, below 0 if there was none.

@@ -148,7 +148,7 @@ func (svc *Service) NotePull(group, topic string, queueID int32, offset int64) {
 }
 
 // BeginsAtZero reports whether a new group reads a queue from its first message, whatever its members are set to. That
-// is so if the queue has had no message yet, or if its very first one still exists and is not [node.Node.FarBack].
+// is so if the queue has had no message yet, or if its very first one still exists and is not [msgstore.Store.FarBack].
 // Messages of a deleted topic of the same name do not count, so the first offset need not be 0.
 func (svc *Service) BeginsAtZero(topic string, queueID int32) bool {
 	low, high, ok := svc.store.Backend.QueueRange(topic, queueID)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"rmq/internal/replica/control"
 	"rmq/internal/replica/ha"
 	"rmq/internal/server/witness"
 	"rmq/replication"
@@ -11,9 +12,9 @@ import (
 
 // Abilities are what only some replication modes can do. Each may be nil.
 type Abilities struct {
-	Promoter  replication.Promoter
-	Group     replication.Group
-	Chronicle replication.Chronicle
+	Promoter  control.Promoter
+	Group     control.Group
+	Chronicle control.Chronicle
 	Roles     interface{ Role() replication.Role } // takes no lock, unlike Status
 	Gaps      interface{ MayLack() bool }
 	Checker   interface{ CheckFiles() (int, error) }
@@ -33,7 +34,7 @@ type Abilities struct {
 	// Orders is the Promoter of master and slave.
 	Orders interface {
 		NewestEpoch() int64
-		Obey(ctx context.Context, o ha.Order) (replication.PromoteReport, error)
+		Obey(ctx context.Context, o ha.Order) (control.PromoteReport, error)
 	}
 	Pair interface {
 		SetFailover(on bool)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rmq/internal/broker/core/stats"
+	"rmq/internal/replica/status"
 	"rmq/internal/server/health"
 	"rmq/internal/server/reach"
 	"rmq/replication"
@@ -28,7 +29,7 @@ const NoMessages = "no messages are taken: "
 func (l *Lead) Status() replication.Status { return l.log.Status() }
 
 // Info returns the status as runtime information.
-func (l *Lead) Info() map[string]string { return replication.Info(l.log) }
+func (l *Lead) Info() map[string]string { return status.Info(l.log) }
 
 // Written returns the end of this node's log, which readers may not see yet.
 func (l *Lead) Written() int64 { return l.log.Status().Written }

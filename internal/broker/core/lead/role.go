@@ -1,6 +1,7 @@
 package lead
 
 import (
+	"rmq/internal/replica/status"
 	"rmq/replication"
 	"rmq/replication/modes"
 )
@@ -47,7 +48,7 @@ func RoleOf(log replication.Log) Role { return roleOf(log.Status()) }
 
 // ParseRole reads the role and the peers of another node from its runtime information. Apache's broker has none.
 func ParseRole(info map[string]string) (r Role, peers []replication.Peer, ok bool) {
-	st, _, ok := replication.ParseInfo(info)
+	st, _, ok := status.ParseInfo(info)
 	return roleOf(st), st.Peers, ok
 }
 

@@ -8,18 +8,18 @@ import (
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/server/quota"
-	"rmq/remoting/protocol"
+	"rmq/internal/wire/codec"
 )
 
 // groupAttributes has a check for each attribute that affects delivery to a group (SubscriptionGroupAttributes).
 var groupAttributes = map[string]func(value string) error{
-	protocol.AttrPriorityFactor:       numberIn(0, 100),
-	protocol.AttrLiteTopic:            names.ValidateTopic,
-	protocol.AttrLiteModel:            oneOf(nil, "Shared", "Exclusive"),
-	protocol.AttrLiteQuota:            numberIn(-1, math.MaxInt64),
-	protocol.AttrLiteEvents:           numberIn(10, math.MaxInt64),
-	protocol.AttrLiteResetExclusive:   oneOf(nil, "true", "false"),
-	protocol.AttrLiteResetUnsubscribe: oneOf(nil, "true", "false"),
+	codec.AttrPriorityFactor:       numberIn(0, 100),
+	codec.AttrLiteTopic:            names.ValidateTopic,
+	codec.AttrLiteModel:            oneOf(nil, "Shared", "Exclusive"),
+	codec.AttrLiteQuota:            numberIn(-1, math.MaxInt64),
+	codec.AttrLiteEvents:           numberIn(10, math.MaxInt64),
+	codec.AttrLiteResetExclusive:   oneOf(nil, "true", "false"),
+	codec.AttrLiteResetUnsubscribe: oneOf(nil, "true", "false"),
 }
 
 // AlterGroupAttributes applies changes to a group's attributes now: -key removes one, +key sets it. A key without a

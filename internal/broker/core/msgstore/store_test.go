@@ -9,13 +9,14 @@ import (
 	"rmq/engine"
 	"rmq/internal/broker/core/env"
 	"rmq/internal/broker/core/lead"
+	"rmq/internal/replica/control"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
 
 // pairLog is the log of a master or a slave.
 type pairLog struct {
-	replication.Promoter
+	control.Promoter
 	role replication.Role
 }
 

@@ -24,9 +24,9 @@ type AddOns struct {
 
 // Transform runs the transforms over a message.
 func (a *AddOns) Transform(d *msgstore.Draft) *reject.Error {
-	// Without add-ons such a message would reach its consumers at once.
+	// Without add-ons such a message would reach its consumers at once. The encoder checks a batch.
 	waits := d.Seen.Transaction || !d.SysFlag.ConsumesOffset() || d.Seen.When.Timed || d.Seen.When.Level > 0
-	if waits && len(a.Transforms) == 0 {
+	if waits && !d.Batch && len(a.Transforms) == 0 {
 		return reject.New(protocol.ResponseMessageIllegal, "the message is illegal: this broker has no transactions and no delays")
 	}
 	for _, f := range a.Transforms {

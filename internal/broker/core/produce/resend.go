@@ -3,7 +3,6 @@ package produce
 import (
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/wire/codec"
-	"rmq/remoting/protocol"
 )
 
 // A leader that hands over rejects the forwarded sends that are on their way to it. Apache's Java producer does not retry
@@ -16,7 +15,7 @@ const maxResendBytes = 64 << 10
 // keep copies a request that may be sent again.
 func (s *forwardedSend) keep(req *codec.Command) {
 	s.frame = s.frame[:0]
-	if req.Language == protocol.Java && !req.IsOneway() && len(req.Body) <= maxResendBytes {
+	if req.Language == codec.Java && !req.IsOneway() && len(req.Body) <= maxResendBytes {
 		s.frame = codec.AppendCommand(s.frame, req)
 	}
 }

@@ -120,7 +120,7 @@ func (svc *Service) takeBack(req *codec.Command, h *SendBackHeader) *reject.Erro
 		d.Replace(message.PropDelay, "-1")
 	} else {
 		// A group of lite topics does not read the retry. It is stored all the same, as the record for tools.
-		if group.LiteParent() != "" && svc.RetryLite != nil {
+		if codec.LiteParent(group) != "" && svc.RetryLite != nil {
 			if err := svc.RetryLite(group, &d); err != nil {
 				return reject.Of(err)
 			}

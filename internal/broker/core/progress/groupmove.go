@@ -9,6 +9,7 @@ import (
 	"rmq/internal/broker/core/lead"
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/reject"
+	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
@@ -99,7 +100,7 @@ func (svc *Service) IsLite(group, topic string) bool { return svc.liteGroup(grou
 
 // liteGroup returns the settings of a group if it consumes the lite topics of a topic, or nil.
 func (svc *Service) liteGroup(group, topic string) *protocol.SubscriptionGroupConfig {
-	if g := svc.meta.Groups.Get(group); svc.Lites != nil && g != nil && g.LiteParent() == topic {
+	if g := svc.meta.Groups.Get(group); svc.Lites != nil && g != nil && codec.LiteParent(g) == topic {
 		return g
 	}
 	return nil

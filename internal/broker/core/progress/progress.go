@@ -157,7 +157,7 @@ func (svc *Service) parentOf(group string) (topic string, ok bool) {
 	if g == nil {
 		return "", false
 	}
-	return g.LiteParent(), svc.meta.Topics.Get(g.LiteParent()) != nil
+	return codec.LiteParent(g), svc.meta.Topics.Get(codec.LiteParent(g)) != nil
 }
 
 // ConsumedBy returns the topics that a group subscribes to or, if those are unknown, the topics that it has consumed.

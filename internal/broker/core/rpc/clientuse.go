@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"rmq/internal/wire/codec"
-	"rmq/remoting/protocol"
 )
 
 // use records what a connection has done as a producer or a consumer that finds brokers only by its cached route.
@@ -28,7 +27,7 @@ func (mux *Mux) tick(now time.Time) {
 
 // FromOwnClient reports whether rmq's client, or one of its tools or nodes, has made a request.
 func FromOwnClient(req *codec.Command) bool {
-	return req.Language == protocol.Go && req.Version == codec.Version
+	return req.Language == codec.Go && req.Version == codec.Version
 }
 
 // noteUse is called on the reader with each request. rmq's own client, tools and nodes do not count: they find another

@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"context"
 	"fmt"
 	"time"
 
@@ -47,32 +46,30 @@ const leaderChangeWait = 3 * time.Second
 func (mux *Mux) Relayed(f Processor) Processor {
 	here := mux.Leading(f)
 	return func(c *remoting.Conn, req *codec.Command) *codec.Command {
-		st := mux.lead.Role()
-		hasLeader := st.IsFollower() && st.LeaderAddr != ""
-		alreadyRelayed := req.GetString(ExtRelayed) != ""
 		if req.GetString(extAnonymous) != "" && mux.Conf().Authentication {
 			return codec.NewResponse(req, protocol.ResponseNoPermission,
 				"access denied: the leader requires users, and this replica does not yet: send the request to the leader")
 		}
-		if mux.lead.Leads() || !hasLeader || alreadyRelayed {
+		if req.GetString(ExtRelayed) != "" {
 			return here(c, req)
 		}
 
-		ctx, cancel := context.WithTimeout(context.Background(), leaderChangeWait)
-		defer cancel()
 		again := req.Clone()
-		again.Add(ExtRelayed, "true")
 		if c := mux.Conf(); !c.Authentication && !c.FromNode(req) {
 			again.Add(extAnonymous, "true")
 		}
-		resp, err := mux.Peers.Call(ctx, st.LeaderAddr, again)
-		if err != nil { // the leader is gone, or about to be replaced
+		leader := mux.lead.Role().OtherLeader()
+		resp, ok := mux.relay(Forward{From: c, Req: again, Timeout: leaderChangeWait})
+		if !ok { // this node leads, or the leader is gone or about to be replaced
 			return here(c, req)
+		}
+		if resp == nil {
+			return nil // the request was one-way
 		}
 		if resp.Code == int32(protocol.ResponseNoPermission) && mux.Conf().NodeCredentials == "" {
 			return codec.NewResponse(req, protocol.ResponseNoPermission, fmt.Sprintf(
 				"the master takes no changes from a slave without innerClientAuthenticationCredentials: "+
-					"make the change there (-b %s), its slaves copy it", st.LeaderAddr))
+					"make the change there (-b %s), its slaves copy it", leader))
 		}
 		return codec.NewResponse(req, protocol.ResponseCode(resp.Code), string(resp.Remark))
 	}

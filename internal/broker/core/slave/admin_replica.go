@@ -11,10 +11,10 @@ import (
 	"rmq/internal/broker/core/clients"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/replica/control"
 	"rmq/internal/server/health"
 	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
-	"rmq/replication"
 )
 
 // changeWait bounds how long an operator's request waits for other nodes. Tools give up a little later.
@@ -27,7 +27,7 @@ func (svc *Service) notInMode(what string) error {
 }
 
 // raftGroup returns the store as a group that elects its leader, or the refusal to answer with if it is not one.
-func (svc *Service) raftGroup() (replication.Group, error) {
+func (svc *Service) raftGroup() (control.Group, error) {
 	if g := svc.lead.Can.Group; g != nil {
 		return g, nil
 	}

@@ -9,11 +9,11 @@ import (
 	"rmq/internal/base/run"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
+	"rmq/internal/replica/control"
 	"rmq/internal/replica/ha"
 	"rmq/internal/server/witness"
 	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
-	"rmq/replication"
 )
 
 // maxPromoteWait bounds the deadline that a tool names.
@@ -81,7 +81,7 @@ func (svc *Service) promote(x *rpc.Exchange, h *codec.PromoteHeader) error {
 	})
 }
 
-func (svc *Service) obey(ctx context.Context, o ha.Order) (replication.PromoteReport, error) {
+func (svc *Service) obey(ctx context.Context, o ha.Order) (control.PromoteReport, error) {
 	if svc.lead.Can.Orders == nil { // a registered mode
 		return svc.lead.Can.Promoter.Promote(ctx, o.AcceptLoss)
 	}

@@ -110,7 +110,7 @@ func (svc *Service) groupForbidden(x *rpc.Exchange, h *codec.GroupForbiddenHeade
 		}
 	}
 	readable := !svc.meta.Groups.Forbidden(h.Group, h.Topic)
-	return x.Body(protocol.GroupForbidden{
+	return x.Body(codec.GroupForbidden{
 		Group:    h.Group,
 		Topic:    h.Topic,
 		Readable: readable,

@@ -251,7 +251,7 @@ func (svc *Service) consumeTimeSpan(x *rpc.Exchange, h *codec.QueryConsumeTimeSp
 	var b codec.ConsumeTimeSpanBody
 	for id := range c.WriteQueueNums {
 		low, high, _ := svc.store.Backend.QueueRange(h.Topic, id)
-		s := protocol.QueueTimeSpan{
+		s := codec.QueueTimeSpan{
 			MessageQueue: svc.queueOf(h.Topic, id),
 			MinTimeStamp: svc.store.StoreTimeOr(h.Topic, id, low, -1),
 			MaxTimeStamp: svc.store.StoreTimeOr(h.Topic, id, high-1, -1),
@@ -368,6 +368,6 @@ func MessageTypeOf(c *protocol.TopicConfig) string {
 // noTimeSpan is the empty answer to a query for a group's time spans, see once.
 func noTimeSpan(x *rpc.Exchange) error {
 	return x.Body(codec.ConsumeTimeSpanBody{
-		ConsumeTimeSpanSet: []protocol.QueueTimeSpan{},
+		ConsumeTimeSpanSet: []codec.QueueTimeSpan{},
 	})
 }

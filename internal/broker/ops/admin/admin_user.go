@@ -61,7 +61,7 @@ func (svc *Service) copiedFromMaster(relay rpc.Processor) rpc.Processor {
 			return resp
 		}
 		// Apache's tool goes through the nodes in any order, and stops at an error. Ours begins with the master.
-		if req.Language == protocol.Java || svc.awaitUserChange(req) {
+		if req.Language == codec.Java || svc.awaitUserChange(req) {
 			return codec.NewResponse(req, protocol.ResponseSuccess, "this slave copies the users of its master")
 		}
 		return resp

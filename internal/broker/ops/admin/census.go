@@ -119,7 +119,7 @@ func (c *census) noteTopics(ctx context.Context) {
 func (c *census) groups() (groups []string) {
 	all, _, _ := c.svc.meta.Groups.Snapshot()
 	for _, g := range all {
-		if g.LiteParent() == "" {
+		if codec.LiteParent(g) == "" {
 			groups = append(groups, g.GroupName)
 		}
 	}

@@ -324,11 +324,11 @@ func (svc *Service) resetByClients(x *rpc.Exchange, h *codec.ResetOffsetHeader, 
 }
 
 // resetRequest returns the request (220) for a client in language l. C++ clients get the offsets as a list.
-func resetRequest(l protocol.Language, h *codec.ResetOffsetHeader, b *codec.ResetOffsetBody) *codec.Command {
+func resetRequest(l codec.Language, h *codec.ResetOffsetHeader, b *codec.ResetOffsetBody) *codec.Command {
 	req := codec.NewRequest(codec.RequestResetConsumerClientOffset)
 	req.MarkOneway()
 	codec.EncodeExt(req, h)
-	if l != protocol.CPP {
+	if l != codec.CPP {
 		req.Body = codec.EncodeBody(b)
 		return req
 	}

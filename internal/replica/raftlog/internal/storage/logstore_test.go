@@ -17,7 +17,7 @@ import (
 	"rmq/engine"
 	"rmq/internal/base/vfs"
 	"rmq/internal/base/vfs/vfstest"
-	"rmq/replication"
+	"rmq/internal/replica/control"
 )
 
 const nodeDir = "/store/raft-n0"
@@ -231,13 +231,13 @@ func TestReigns(t *testing.T) {
 		require.NoError(t, err)
 		return e.Pos
 	}
-	want := []replication.Reign{{Epoch: 1, Start: at(1)}, {Epoch: 2, Start: at(2)}, {Epoch: 3, Start: at(23)}, {Epoch: 4, Start: at(43)}}
+	want := []control.Reign{{Epoch: 1, Start: at(1)}, {Epoch: 2, Start: at(2)}, {Epoch: 3, Start: at(23)}, {Epoch: 4, Start: at(43)}}
 	got, err := Reigns(s)
 	require.NoError(t, err)
 	require.Equal(t, want, got)
 	require.NoError(t, s.DeleteRange(30, last))
 	lead(t, s, 30, 7, []byte("x"))
-	want = append(want[:3], replication.Reign{Epoch: 7, Start: at(30)})
+	want = append(want[:3], control.Reign{Epoch: 7, Start: at(30)})
 	got, err = Reigns(s)
 	require.NoError(t, err)
 	require.Equal(t, want, got)
@@ -443,8 +443,6 @@ func TestRefused(t *testing.T) {
 		require.NoError(t, openLog(t, small(heap, engine.SyncFlush)).Close())
 		for _, dir := range []string{nodeDir, path.Dir(nodeDir)} {
 			_, err := engine.Open(ctx, plain(heap, dir))
-			var other *engine.FormatError
-			require.ErrorAs(t, err, &other)
 			require.ErrorContains(t, err, "enableDLegerCommitLog=true")
 		}
 	})
@@ -476,8 +474,7 @@ func TestRefused(t *testing.T) {
 		o := small(heap, engine.SyncFlush)
 		o.Engine.SegmentBytes *= 2
 		_, err := OpenLogStore(ctx, o)
-		var other *engine.MismatchError
-		require.ErrorAs(t, err, &other)
+		require.ErrorContains(t, err, "mappedFileSizeCommitLog=")
 	})
 }
 

@@ -14,7 +14,7 @@ import (
 	"rmq/engine"
 	"rmq/internal/base/run"
 	"rmq/internal/base/vfs"
-	"rmq/replication"
+	"rmq/internal/replica/control"
 )
 
 // Raft reads frames as bytes, which the engine does not verify. So they are verified here, and the engine repairs them.
@@ -192,20 +192,20 @@ func (s *LogStore) reindex(pos int64) error {
 }
 
 // Reigns returns the position at which each term of the log begins.
-func Reigns(s *LogStore) ([]replication.Reign, error) {
+func Reigns(s *LogStore) ([]control.Reign, error) {
 	next, err := s.FirstIndex()
 	if err != nil || next == 0 {
 		return nil, err
 	}
 
 	last, err := s.LastIndex()
-	var rs []replication.Reign
+	var rs []control.Reign
 	for err == nil && next <= last {
 		var e Entry
 		if e, err = EntryAt(s, next); err != nil {
 			break
 		}
-		rs = append(rs, replication.Reign{Epoch: int64(e.Term), Start: e.Pos})
+		rs = append(rs, control.Reign{Epoch: int64(e.Term), Start: e.Pos})
 
 		inTerm := sort.Search(int(last+1-next), func(i int) bool {
 			other, failed := EntryAt(s, next+uint64(i))

@@ -23,7 +23,7 @@ import (
 	"rmq/internal/replica/raftlog/internal/gate"
 	"rmq/internal/replica/raftlog/internal/raftlogtest"
 	"rmq/internal/replica/raftlog/internal/serverid"
-	"rmq/replication"
+	"rmq/internal/replica/status"
 )
 
 // end is a network of one node of a test.
@@ -42,7 +42,7 @@ func endAt(t *testing.T, addr, name string, log Log, g *gate.Set) (*Network, str
 		Settle:  func() error { return nil },
 		Gap:     func() bool { return false },
 		MayLead: func(_, _ uint64) error { return nil },
-		Lost:    func(raft.ServerID) {}, Met: func() {}, Gates: g, Hops: &replication.HopTimers{},
+		Lost:    func(raft.ServerID) {}, Met: func() {}, Gates: g, Hops: &status.HopTimers{},
 	})
 	n.SetID(serverid.New(name, 1))
 	n.Start()

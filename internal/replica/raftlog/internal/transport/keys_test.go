@@ -16,9 +16,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
+	"rmq/internal/replica/guests"
 	"rmq/internal/replica/raftlog/internal/serverid"
+	"rmq/internal/replica/status"
 	"rmq/internal/server/sharedkey"
-	"rmq/replication"
 )
 
 // lockedNetwork is one end that serves nothing but greetings.
@@ -31,7 +32,7 @@ func lockedNetwork(t *testing.T, name string, keys *sharedkey.Ring, log io.Write
 			return (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 		},
 		Handle: func(context.Context, Hello, Kind, []byte) (any, error) { return nil, ErrNotReady },
-		Lost:   func(raft.ServerID) {}, Met: func() {}, Hops: &replication.HopTimers{},
+		Lost:   func(raft.ServerID) {}, Met: func() {}, Hops: &status.HopTimers{},
 	})
 	n.SetID(serverid.New(name, 1))
 	n.Start()
@@ -145,7 +146,7 @@ func (o *overheard) Write(b []byte) (int, error) {
 func TestSilentConnectionsKeepNoMemberOut(t *testing.T) {
 	var log labtest.Text
 	a, b := lockedNetwork(t, "a", nil, &log), lockedNetwork(t, "b", nil, &log)
-	for !strings.Contains(log.String(), replication.TooManyGuests) {
+	for !strings.Contains(log.String(), guests.TooManyGuests) {
 		c, err := net.Dial("tcp", b.o.Addr)
 		require.NoError(t, err)
 		defer c.Close()

@@ -16,10 +16,11 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/base/run"
+	"rmq/internal/replica/guests"
 	"rmq/internal/replica/raftlog/internal/gate"
 	"rmq/internal/replica/raftlog/internal/serverid"
+	"rmq/internal/replica/status"
 	"rmq/internal/server/sharedkey"
-	"rmq/replication"
 )
 
 // Log is the part of the log that the transport uses.
@@ -90,7 +91,7 @@ type Options struct {
 	Screen Screen
 
 	Gates *gate.Set
-	Hops  *replication.HopTimers
+	Hops  *status.HopTimers
 }
 
 // Network is this node's end of the connections between the nodes: one listener, and for each peer a
@@ -106,7 +107,7 @@ type Network struct {
 
 	placing sync.Mutex
 	places  map[string]*place // by name
-	guests  replication.Guests
+	guests  guests.Guests
 	sink    atomic.Pointer[Transport] // of the running instance of raft; nil if none runs
 	Muted   atomic.Bool               // for good
 	Silent  atomic.Bool               // while the others must elect a leader without a hand-over

@@ -18,9 +18,9 @@ import (
 
 	"rmq/internal/base/buffers"
 	"rmq/internal/base/run"
+	"rmq/internal/replica/guests"
 	"rmq/internal/replica/raftlog/internal/gate"
 	"rmq/internal/replica/raftlog/internal/storage"
-	"rmq/replication"
 )
 
 // accept serves connections until the network closes.
@@ -40,10 +40,10 @@ func (n *Network) accept(ctx context.Context) error {
 
 		// A connection is a guest until its peer has proven itself, and may be closed for a newer one.
 		leave, closed := n.guests.Admit(c)
-		if closed != nil && n.told.Due(replication.TooManyGuests) {
+		if closed != nil && n.told.Due(guests.TooManyGuests) {
 			n.o.Logger.Warn("raft connection rejected",
 				"node", n.o.Name, "from", closed.RemoteAddr(),
-				"error", replication.TooManyGuests+": "+replication.TooManyGuestsFix)
+				"error", guests.TooManyGuests+": "+guests.TooManyGuestsFix)
 		}
 
 		n.group.Go("serve", func(ctx context.Context) error {
@@ -74,7 +74,7 @@ func (n *Network) serve(ctx context.Context, c net.Conn, leave func(proven bool)
 		h, err = n.welcome(c, r)
 	}
 
-	err = replication.Greeting(err, timeout)
+	err = guests.Greeting(err, timeout)
 	if err != nil {
 		hungUp := errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed)
 		if !hungUp && n.told.Due(err.Error()) {

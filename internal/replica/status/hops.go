@@ -1,9 +1,26 @@
-package replication
+package status
 
 import (
 	"sync/atomic"
 	"time"
 )
+
+// Hops sums up, for reports, the time that replicated appends have spent in each step since the node was opened.
+// The leader measures it.
+type Hops struct {
+	Append       Hop
+	LocalFlush   Hop
+	Send         Hop
+	RemoteAppend Hop
+	RemoteFlush  Hop
+	Ack          Hop
+}
+
+// Hop is the sum of one kind of wait.
+type Hop struct {
+	Count int64 // waits that were timed
+	Nanos int64 // their total duration
+}
 
 // Timed is a log that times the hops of its appends.
 type Timed interface {

@@ -1,4 +1,4 @@
-package replication_test
+package status_test
 
 import (
 	"testing"
@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/replica/status"
 	"rmq/replication"
 )
 
@@ -13,11 +14,11 @@ import (
 type told struct {
 	replication.Log
 	status replication.Status
-	timers replication.HopTimers
+	timers status.HopTimers
 }
 
 func (t *told) Status() replication.Status { return t.status }
-func (t *told) Hops() replication.Hops     { return t.timers.Hops() }
+func (t *told) Hops() status.Hops          { return t.timers.Hops() }
 
 // Proves that the runtime information of a broker holds the whole state of its log.
 func TestInfoIsReadBack(t *testing.T) {
@@ -31,24 +32,24 @@ func TestInfoIsReadBack(t *testing.T) {
 	}}
 	l.timers.Send.Add(3 * time.Millisecond)
 	l.timers.Send.Add(time.Millisecond)
-	s, h, ok := replication.ParseInfo(replication.Info(l))
+	s, h, ok := status.ParseInfo(status.Info(l))
 	require.True(t, ok)
 	require.Equal(t, l.status, s)
 	require.Equal(t, l.Hops(), h)
 	require.Equal(t, 2*time.Millisecond, h.Send.Mean())
-	_, _, ok = replication.ParseInfo(map[string]string{"brokerVersionDesc": "V5_4_0"})
+	_, _, ok = status.ParseInfo(map[string]string{"brokerVersionDesc": "V5_4_0"})
 	require.False(t, ok)
 }
 
 // Proves that the hops between two looks are told apart from those before, and those never taken left out.
 func TestHopsBetween(t *testing.T) {
-	var timers replication.HopTimers
+	var timers status.HopTimers
 	timers.Append.Add(time.Second)
 	before := timers.Hops()
 	timers.Append.Add(2 * time.Second)
 	timers.Ack.Add(time.Second)
 	names := map[string]time.Duration{}
-	timers.Hops().Sub(before).Each(func(name string, h replication.Hop) { names[name] = h.Mean() })
+	timers.Hops().Sub(before).Each(func(name string, h status.Hop) { names[name] = h.Mean() })
 	require.Equal(t, map[string]time.Duration{"append": 2 * time.Second, "ack": time.Second}, names)
-	require.Zero(t, replication.Hop{}.Mean())
+	require.Zero(t, status.Hop{}.Mean())
 }

@@ -1,4 +1,5 @@
-package replication
+// Package guests bounds the connections to a replication port that have not yet proven to come from a node.
+package guests
 
 import (
 	"errors"

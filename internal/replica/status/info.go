@@ -1,10 +1,12 @@
-package replication
+// Package status reports on a replicated log: its status as runtime information, and the time of each hop of an append.
+package status
 
 import (
 	"strconv"
 	"strings"
 	"time"
 
+	"rmq/replication"
 	"rmq/replication/modes"
 )
 
@@ -13,7 +15,7 @@ const pluginKey = "replicationPlugin"
 
 // Info returns the state of a log as names and values, for the broker's runtime
 // information (GET_BROKER_RUNTIME_INFO). [ParseInfo] reads it back.
-func Info(l Log) map[string]string {
+func Info(l replication.Log) map[string]string {
 	s := l.Status()
 	t := map[string]string{
 		"replicationMode":       s.Mode.String(),
@@ -26,7 +28,7 @@ func Info(l Log) map[string]string {
 		"replicationWritten":    decimal(s.Written),
 		"replicationDurable":    decimal(s.Durable),
 	}
-	if m := s.Mode.Properties(); m.Plugin() || s.Mode == SyncFailover {
+	if m := s.Mode.Properties(); m.Plugin() || s.Mode == replication.SyncFailover {
 		t[pluginKey] = modes.Describe(m)
 	}
 	if s.Origin != "" {
@@ -67,16 +69,16 @@ func Info(l Log) map[string]string {
 
 // ParseInfo reads the result of [Info] from t, which may have other names too. ok is false if it is not there.
 // It adds the mode to the registry if that is not built in.
-func ParseInfo(t map[string]string) (s Status, h Hops, ok bool) {
+func ParseInfo(t map[string]string) (s replication.Status, h Hops, ok bool) {
 	builtIn := t["replicationMode"] == modes.SyncFailover
 	if text := t[pluginKey]; text != "" && !builtIn && modes.AddDescribed(text) != nil {
 		return s, h, false
 	}
-	mode, err := ParseMode(t["replicationMode"])
+	mode, err := replication.ParseMode(t["replicationMode"])
 	if err != nil {
 		return s, h, false
 	}
-	s = Status{
+	s = replication.Status{
 		Mode:    mode,
 		ID:      t["replicationId"],
 		Epoch:   number(t["replicationEpoch"]),
@@ -89,7 +91,7 @@ func ParseInfo(t map[string]string) (s Status, h Hops, ok bool) {
 		Origin:  t["replicationOrigin"],
 	}
 
-	for _, r := range []Role{Follower, Leader, ReadOnly} {
+	for _, r := range []replication.Role{replication.Follower, replication.Leader, replication.ReadOnly} {
 		if r.String() == t["replicationRole"] {
 			s.Role = r
 		}
@@ -99,7 +101,7 @@ func ParseInfo(t map[string]string) (s Status, h Hops, ok bool) {
 		get := func(name string) string {
 			return t[peerKey(id, name)]
 		}
-		s.Peers = append(s.Peers, Peer{
+		s.Peers = append(s.Peers, replication.Peer{
 			ID:       id,
 			Addr:     get("addr"),
 			Client:   get("client"),

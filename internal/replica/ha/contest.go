@@ -63,8 +63,7 @@ func (s *Service) takeRelease(former side) error {
 		return nil
 	}
 	if forkPoint(rec.Epochs, s.Written(), former.Epochs, former.End) < former.End {
-		return fmt.Errorf("%s has stepped down for this node, which has lost the end of the log since: "+
-			"run 'mqadmin promote -b %s --accept-loss'", former.ID, former.Client)
+		return fmt.Errorf("%s %s", former.ID, releaseDeclined)
 	}
 	return s.stepLocked(&occasion{}, role.Released{Epoch: former.Epochs.Last()})
 }

@@ -309,7 +309,9 @@ func powerCut(t *testing.T, rng *rand.Rand, col string, change func(*Options), f
 	}
 	s.open()
 	if at == s {
-		_, err := s.s.Promote(context.Background(), true)
+		// A cut that takes the whole log leaves a slave that looks like an emptied one.
+		order := Order{AcceptLoss: true, AcceptIncomplete: s.s.Written() == 0, Replaces: s.s.NewestEpoch()}
+		_, err := s.s.Obey(context.Background(), order)
 		require.NoError(t, err)
 	} else {
 		eventually(t, func() bool { return m.s.Role() == replication.Leader }, "the master leads again")

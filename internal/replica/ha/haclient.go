@@ -1,6 +1,7 @@
 package ha
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -35,7 +36,7 @@ var (
 	errStale = errors.New("it leads in an older epoch")
 )
 
-// Follow implements [replication.Promoter]. Only a follower changes its master.
+// Follow implements [control.Promoter]. Only a follower changes its master.
 func (s *Service) Follow(haAddr, clientAddr string) {
 	s.mu.Lock()
 	if haAddr == "" {
@@ -195,6 +196,7 @@ func (s *Service) session(ctx context.Context, addr string) error {
 	s.mu.Lock()
 	s.lastSeen.lease = time.Time{} // a master that has been greeted may lead
 	s.mu.Unlock()
+	heard := s.NewestEpoch()
 	me, err := s.introduce(ctx)
 	if err != nil {
 		return err
@@ -212,6 +214,9 @@ func (s *Service) session(ctx context.Context, addr string) error {
 	}
 	switch h.Type {
 	case FrameRefuse:
+		if me.Successor != "" && bytes.Contains(body, []byte(releaseDeclined)) {
+			s.takeBack(heard)
+		}
 		return fmt.Errorf("the master rejects this slave: %s", body)
 	case FrameWelcome:
 	default:

@@ -152,3 +152,22 @@ func (s *Service) startYield(c *peerConn) {
 		return nil
 	})
 }
+
+// releaseDeclined is in the rejection by a successor that cannot take over. Its former master looks for these words.
+const releaseDeclined = "has stepped down for this node, which has lost the end of the log since"
+
+// takeBack makes a former master lead again after its successor has declined. That node cannot lead later either: its log
+// grows only under a master. heard is the newest epoch that this node knew before it asked.
+func (s *Service) takeBack(heard int64) {
+	// On another goroutine, because a promotion ends the one that follows.
+	s.group.TryGo("take back", func(ctx context.Context) error {
+		_, err := s.Obey(ctx, Order{AcceptLoss: true, Replaces: heard})
+		switch {
+		case err == nil:
+			s.o.Logger.Warn("switch-over undone: the successor has lost the end of the log, and this node leads again")
+		case s.logged.Due("take back"):
+			s.o.Logger.Warn("the successor has lost the end of the log, and this node cannot lead again", "err", err)
+		}
+		return nil
+	})
+}

@@ -77,6 +77,30 @@ func TestSwitchOverInterrupted(t *testing.T) {
 	x.audit(b.node)
 }
 
+// Proves that a master which has stepped down leads again, with all messages, if its successor has lost some in a power cut.
+func TestSwitchOverUndone(t *testing.T) {
+	t.Parallel()
+	_, a, b := newSite(t, syncMode)
+	x := newSender(1)
+	inSync(t, a.node, 1)
+	require.NoError(t, x.send(a.node, 5))
+	require.NoError(t, b.s.Flush(t.Context()))
+	beforeLast := b.heap.KillImage()
+	require.NoError(t, x.send(a.node, 5))
+
+	c, err := a.s.successor(t.Context(), "")
+	require.NoError(t, err)
+	require.NoError(t, b.s.listener.Close())
+	require.NoError(t, a.s.switchTo(t.Context(), c))
+	b.crash(0)
+	b.heap = beforeLast
+	b.start()
+	eventually(t, func() bool { return a.s.Role() == replication.Leader }, "the former master leads again")
+	inSync(t, a.node, 1)
+	x.audit(a.node)
+	require.Equal(t, replication.Follower, b.s.Role())
+}
+
 // Proves that a promoted slave that is configured as a slave anew does not lead.
 func TestPromotedNodeBecomesSlaveAgain(t *testing.T) {
 	t.Parallel()

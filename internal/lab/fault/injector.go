@@ -142,7 +142,7 @@ func (x *Injector) Rest() error {
 // node that has ended is started again at once, as the slave of the other.
 func (x *Injector) Replace(ctx context.Context, n *cluster.Node) error {
 	patience := cmp.Or(x.Wait, time.Minute)
-	if err := n.Process.AwaitEnd(patience); errors.Is(err, cluster.ErrKilled) {
+	if err := n.AwaitEnd(patience); errors.Is(err, cluster.ErrKilled) {
 		return err // any other way to end is part of the event
 	}
 	if x.Spec.Mode().FailsOver() {

@@ -47,7 +47,7 @@ func TestDecodeTolerance(t *testing.T) {
 		Queue protocol.MessageQueue             `json:"queue"`
 		Any   map[string]map[string]int32       `json:"any"`
 	}
-	mq := protocol.MessageQueue{"T", "b", 1}
+	mq := protocol.MessageQueue{Topic: "T", BrokerName: "b", QueueID: 1}
 	seven := int64(7)
 	for text, want := range map[string]all{
 		`{}`: {}, ` { } ` + "\x00\x00\n": {}, `null`: {},
@@ -172,7 +172,7 @@ func TestCMResultByPlace(t *testing.T) {
 // form (7), tables that are always there (37).
 func TestTrapsOfTheBodies(t *testing.T) {
 	same := func(want string, v any) { require.Equal(t, want, string(EncodeBody(v))) } // to the byte, not as JSON
-	route := protocol.TopicRouteData{QueueDatas: []protocol.QueueData{{"broker-a", 8, 8, 6, 0}},
+	route := protocol.TopicRouteData{QueueDatas: []protocol.QueueData{{BrokerName: "broker-a", ReadQueueNums: 8, WriteQueueNums: 8, Perm: 6}},
 		BrokerDatas: []protocol.BrokerData{{Cluster: "DefaultCluster", BrokerName: "broker-a", BrokerAddrs: map[int64]string{1: "10.0.0.2:10911", 0: "10.0.0.1:10911", 10: "[::1]:1"}}}}
 	b := string(EncodeBody(route))
 	same(`{"brokerDatas":[{"brokerAddrs":{"0":"10.0.0.1:10911","1":"10.0.0.2:10911","10":"[::1]:1"},"brokerName":"broker-a","cluster":"DefaultCluster",`+
@@ -188,13 +188,13 @@ func TestTrapsOfTheBodies(t *testing.T) {
 		require.Equal(t, []string{"10.0.0.1:10911", "10.0.0.2:10911", "[::1]:1"}[i], strings.Trim(addr, `"`))
 	}
 	same(`{"brokerDatas":[],"filterServerTable":{},"queueDatas":[]}`, &protocol.TopicRouteData{})
-	same(`{"offsetTable":{{"brokerName":"a","queueId":2,"topic":"T"}:1,{"brokerName":"a","queueId":10,"topic":"T"}:2,{"brokerName":"b","queueId":0,"topic":"T"}:3}}`, ResetOffsetBody{map[protocol.MessageQueue]int64{{"T", "b", 0}: 3, {"T", "a", 10}: 2, {"T", "a", 2}: 1}})
-	same(`{"offsetTable":[{"brokerName":"a","offset":7,"queueId":2,"topic":"T"}]}`, ResetOffsetCBody{[]QueueOffset{{protocol.MessageQueue{"T", "a", 2}, 7}}})
+	same(`{"offsetTable":{{"brokerName":"a","queueId":2,"topic":"T"}:1,{"brokerName":"a","queueId":10,"topic":"T"}:2,{"brokerName":"b","queueId":0,"topic":"T"}:3}}`, ResetOffsetBody{map[protocol.MessageQueue]int64{{Topic: "T", BrokerName: "b", QueueID: 0}: 3, {Topic: "T", BrokerName: "a", QueueID: 10}: 2, {Topic: "T", BrokerName: "a", QueueID: 2}: 1}})
+	same(`{"offsetTable":[{"brokerName":"a","offset":7,"queueId":2,"topic":"T"}]}`, ResetOffsetCBody{[]QueueOffset{{protocol.MessageQueue{Topic: "T", BrokerName: "a", QueueID: 2}, 7}}})
 	same(`{"dataVersion":{"counter":0,"stateVersion":0,"timestamp":0},"forbiddenTable":{},"subscriptionGroupTable":{}}`, protocol.SubscriptionGroupWrapper{})
 	same(`{"consumerIdList":[]}`, GetConsumerListResponseBody{})
-	same(`{"connectionSet":[{"clientAddr":"","clientId":"","language":"OTHER","version":0}]}`, protocol.ProducerConnection{[]protocol.Connection{{Language: Language(200).String()}}})
-	require.Equal(t, "T@b:3", protocol.MessageQueue{"T", "b", 3}.String())
-	require.Equal(t, protocol.DataVersion{2, 9, 4}, protocol.DataVersion{1, 5, 3}.Next(2, 9))
+	same(`{"connectionSet":[{"clientAddr":"","clientId":"","language":"OTHER","version":0}]}`, protocol.ProducerConnection{ConnectionSet: []protocol.Connection{{Language: Language(200).String()}}})
+	require.Equal(t, "T@b:3", protocol.MessageQueue{Topic: "T", BrokerName: "b", QueueID: 3}.String())
+	require.Equal(t, protocol.DataVersion{StateVersion: 2, Timestamp: 9, Counter: 4}, protocol.DataVersion{StateVersion: 1, Timestamp: 5, Counter: 3}.Next(2, 9))
 }
 
 // Proves that doubles look as Java's.
@@ -215,7 +215,7 @@ func TestAppendDouble(t *testing.T) {
 func TestRegistration(t *testing.T) {
 	b, err := DecodeRegisterBroker([]byte(`{"topicConfigTable":{"T":{"topicName":"T"}},"dataVersion":{"timestamp":5,"counter":6}}`), 30, false)
 	require.NoError(t, err)
-	require.Equal(t, protocol.DataVersion{0, 5, 6}, b.TopicConfigSerializeWrapper.DataVersion)
+	require.Equal(t, protocol.DataVersion{StateVersion: 0, Timestamp: 5, Counter: 6}, b.TopicConfigSerializeWrapper.DataVersion)
 	require.EqualValues(t, 16, b.TopicConfigSerializeWrapper.TopicConfigTable["T"].ReadQueueNums)
 	b, err = DecodeRegisterBroker(nil, Version, true)
 	require.NoError(t, err)
@@ -223,7 +223,7 @@ func TestRegistration(t *testing.T) {
 
 	full := &RegisterBrokerBody{FilterServerList: []string{"f"}}
 	w := &full.TopicConfigSerializeWrapper
-	w.DataVersion = protocol.DataVersion{1, 2, 3}
+	w.DataVersion = protocol.DataVersion{StateVersion: 1, Timestamp: 2, Counter: 3}
 	a, c := protocol.NewTopicConfig("A", 4), protocol.NewTopicConfig("B", 8)
 	a.Attributes = map[string]string{"message.type": "FIFO with blanks"}
 	w.TopicConfigTable = map[string]*protocol.TopicConfig{"A": a, "B": c}

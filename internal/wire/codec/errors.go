@@ -67,5 +67,5 @@ func (c *Command) Err() error {
 	if c.Code == int32(protocol.ResponseSuccess) {
 		return nil
 	}
-	return &protocol.RemoteError{protocol.ResponseCode(c.Code), string(c.Remark)}
+	return &protocol.RemoteError{Code: protocol.ResponseCode(c.Code), Remark: string(c.Remark)}
 }

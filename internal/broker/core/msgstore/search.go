@@ -92,7 +92,7 @@ func (s *Store) StoreTimeOr(topic string, queueID int32, offset, otherwise int64
 	if !ok || offset < low || offset >= high {
 		return otherwise
 	}
-	t, err := s.Backend.StoreTime(topic, queueID, offset)
+	t, err := s.StoreTime(topic, queueID, offset)
 	if err != nil {
 		return otherwise // the message has just been removed
 	}

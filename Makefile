@@ -35,8 +35,8 @@ help:
 	@cat $(MAKEFILE_LIST) | awk -F':.*## ' '/^[a-z0-9-]+:.*## / {printf "  %-20s %s\n", $$1, $$2}'
 
 go-version:
-	@command -v $(GO) >/dev/null || { echo "make: no Go found: install Go 1.26 or later and put it on PATH"; exit 1; }
-	@$(GO) version | awk '{split(substr($$3,3),v,"."); if (v[1]<1 || v[1]==1 && v[2]<26) {print "make: " $$3 " is too old: install Go 1.26 or later"; exit 1}}'
+	@command -v $(GO) >/dev/null || { echo "make: no Go found: install Go 1.27 or later and put it on PATH"; exit 1; }
+	@$(GO) version | awk '{split(substr($$3,3),v,"."); if (v[1]<1 || v[1]==1 && v[2]<27) {print "make: " $$3 " is too old: install Go 1.27 or later"; exit 1}}'
 
 history: go-version
 	@for commit in $(RELEASED); do git cat-file -e $$commit^{commit} 2>/dev/null || \

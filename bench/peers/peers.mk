@@ -23,11 +23,11 @@ copy-jars = mvn -q -B -f bench/peers/pom.xml -P $(1) dependency:copy-dependencie
 peer-rocketmq-grpc: CLIENT = rocketmq-grpc-client
 
 peer-kafka peer-artemis peer-pulsar peer-rocketmq peer-rocketmq-grpc peer-perftest peer-rocketmq-store peer-chronicle: peer-%:
-	@command -v mvn >/dev/null && command -v java >/dev/null || { echo "make peers: $* needs a JDK (17 or later) and Maven"; exit 1; }
+	@command -v mvn >/dev/null && command -v java >/dev/null || { echo "make peers: $* needs a JDK (25 or later) and Maven"; exit 1; }
 	rm -rf $(PEERS_DIR)/$*
 	$(call copy-jars,$*,$*)
 	$(if $(CLIENT),$(call copy-jars,$(CLIENT),$*/client))
-	$(if $(GUEST),javac --release 17 -proc:none -cp '$(PEERS_DIR)/$*/*' -sourcepath bench/peers/java -d $(PEERS_DIR)/$* bench/peers/java/$(GUEST).java)
+	$(if $(GUEST),javac --release 25 -proc:none -cp '$(PEERS_DIR)/$*/*' -sourcepath bench/peers/java -d $(PEERS_DIR)/$* bench/peers/java/$(GUEST).java)
 
 peer-pebble: go-version
 	$(GO) -C tools/pebble build -o $(PEERS_DIR)/pebble/wal .

@@ -192,8 +192,8 @@ func TestChartMonitoring(t *testing.T) {
 // Proves that a value which would have no effect, or would show a secret, is rejected by its name.
 func TestChartRejects(t *testing.T) {
 	for values, want := range map[string]string{
-		"replicas: 5":                                  "replicas",
-		"replication: dledger":                         "replication",
+		"replicas: 5":          "replicas",
+		"replication: dledger": "replication",
 		"bucket: {endpoint: s3.example, name: a}":      "bucket.secret is empty",
 		"bucket: {restore: true}":                      "set bucket.endpoint",
 		"groups: 0":                                    "groups",

@@ -132,7 +132,7 @@ func TestBreaks(t *testing.T) {
 func write(t *testing.T, files map[string]string) *apidiff.Module {
 	t.Helper()
 	dir := t.TempDir()
-	files["go.mod"] = "module m\n\ngo 1.26\n"
+	files["go.mod"] = "module m\n\ngo 1.27\n"
 	for name, text := range files {
 		file := filepath.Join(dir, name)
 		require.NoError(t, os.MkdirAll(filepath.Dir(file), 0o755))

@@ -241,8 +241,8 @@ var texts = map[string]string{
 	"Send it to consumer group %s again":                                                          "重新投递给消费组 %s",
 	"messages sent to consumer group %s again: %s; left out, as they were sent again before: %s":  "已重新投递给消费组 %s，共 %s 条；跳过已投递过的 %s 条",
 	"messages sent to consumer group %s again: %s; send the rest once more, after this error: %s": "已重新投递给消费组 %s，共 %s 条，之后出错，可再次操作以投递剩余消息：%s",
-	"Dead letters of %s":                                                                          "消费组 %s 的死信",
-	"Last one":                                                                                    "最近一条",
+	"Dead letters of %s": "消费组 %s 的死信",
+	"Last one":           "最近一条",
 	"Messages that ran out of retries, the newest first. A message that is sent again goes to this consumer group alone; if it fails once more, it is a dead letter again.": "超过最大重试次数仍未消费成功的消息，最新的在前。重新投递的消息只会发给该消费组；如果再次消费失败，会重新进入死信队列。",
 	"Send the chosen ones again":                   "重新投递选中的消息",
 	"choose all of this page":                      "选中本页全部",
@@ -298,8 +298,8 @@ var texts = map[string]string{
 	"Ask the client for its stacks": "获取线程堆栈",
 	"Settings of the client":        "客户端配置",
 
-	"Protocol":                                 "协议",
-	"no producer group, sends to":              "无生产者组，发送到",
+	"Protocol":                    "协议",
+	"no producer group, sends to": "无生产者组，发送到",
 	"The client does not report its state: %s": "客户端没有返回运行状态：%s",
 
 	"It shares all queues with the other members. The page of its consumer group shows the messages in flight.": "该客户端与其他消费者共享所有队列。处理中的消息数请查看消费组页面。",

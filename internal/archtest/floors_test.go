@@ -96,7 +96,7 @@ var never = map[string][]string{
 	"rmq/client":                     {"rmq/engine", "rmq/internal/broker", "rmq/internal/namesrv", "github.com/spf13", "net/http"},
 	"rmq/replication":                {"rmq/remoting", "rmq/internal/wire/remoting", "rmq/client", "rmq/internal/broker", "rmq/internal/namesrv", "github.com/spf13", "net/http"},
 	"rmq/internal/measure/results":   {"rmq/engine", "rmq/internal/disk/format", "rmq/internal/bench/harness", "rmq/message", "net/http"},
-	"rmq/internal/measure/report":    {"rmq/engine", "rmq/internal/disk/format", "rmq/internal/bench/harness", "rmq/message", "net/http"},
+	"rmq/internal/measure/report":    {"rmq/engine", "rmq/internal/disk/format", "rmq/internal/bench/harness", "rmq/message"},
 	"rmq/internal/broker":            {"rmq/internal/namesrv", "rmq/client", "rmq/internal/bench/harness", "rmq/internal/measure/results", "github.com/spf13"},
 	"rmq/internal/namesrv":           {"rmq/engine", "rmq/internal/broker", "rmq/replication", "github.com/spf13"},
 	"rmq/internal/bench/harness":     {"rmq/engine", "rmq/internal/broker", "rmq/client"},
@@ -129,6 +129,9 @@ var neverDirect = map[string][]string{
 	"rmq/internal/wire/codec":  {"os", "net", "time"},
 	"rmq/internal/disk/format": {"os", "net", "time"},
 	"rmq/engine":               {"golang.org/x/sys/unix", "github.com/edsrzf/mmap-go", "syscall"},
+
+	// tablewriter reaches net/http through its package of errors.
+	"rmq/internal/measure/report": {"net", "net/http"},
 }
 
 // pkg is what the checks need of a line of go list.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os/signal"
 	"strings"
 	"syscall"
@@ -150,6 +151,10 @@ input, nothing was done; 130 interrupted.`,
 		if !cmd.HasParent() && len(words) > 0 {
 			// The flags belong to a command that does not exist: report the command, not its flags.
 			return suggest(cmd, words)
+		}
+		// pflag has one message for a word and for a number that is too large.
+		if bad, ok := errors.AsType[*pflag.InvalidValueError](err); ok && bad.GetFlag().Value.Type() == "int32" {
+			err = fmt.Errorf("%w of at most %d", err, math.MaxInt32)
 		}
 		return usage("%v: see %s --help", err, cmd.CommandPath())
 	})

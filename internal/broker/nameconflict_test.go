@@ -104,7 +104,10 @@ func TestNameBelongsToOneLog(t *testing.T) {
 			first.stopAll()
 			for _, b := range second.nodes {
 				p := connectAs(t, b, "root", "r")
-				until(t, "it forgets", func() bool { return p.call(request(codec.RequestForgetBroker, "broker", "broker-a")).Err() == nil })
+				// Once its leader has the name, a follower has no rival left to forget.
+				until(t, "it forgets", func() bool {
+					return b.register.Conflict() == nil || p.call(request(codec.RequestForgetBroker, "broker", "broker-a")).Err() == nil
+				})
 			}
 			second.awaitRoutes(a)
 		})

@@ -114,7 +114,7 @@ func TestTransactionBusy(t *testing.T) {
 	b.txn.Transact.SetMaster(false)
 	b.txn.Transact = transaction.New(transaction.Options{Store: slowIndex{b.store.Backend}, Broker: txn.Host{Service: b.txn}})
 	b.txn.Transact.SetMaster(true)
-	defer b.txn.Transact.SetMaster(false) // the term knows only the service that it began with
+	defer b.txn.Transact.SetMaster(false) // the term stops only the service that it began with
 	var all sync.WaitGroup
 	for range 20 {
 		all.Go(func() { p.refused(end.Clone(), protocol.ResponseSystemBusy) })

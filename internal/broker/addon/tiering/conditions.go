@@ -48,7 +48,7 @@ func (svc *Service) measureLoss() {
 	svc.lossMillis.Store(millis)
 }
 
-// lostMillis returns how far back a restore from the bucket of st would lose messages, as the leader knows it.
+// lostMillis returns how far back a restore from the bucket of st would lose messages, by the leader's figures.
 func (svc *Service) lostMillis(st *tier.Stats) int64 {
 	since := st.Restorable
 	if since == 0 {

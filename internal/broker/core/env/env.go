@@ -1,4 +1,4 @@
-// Package env is what a broker has of its process and its machine: configuration, logger, clocks, memory and connections.
+// Package env holds a broker's share of its process and its machine: configuration, logger, clocks, memory and connections.
 package env
 
 import (
@@ -26,7 +26,7 @@ import (
 	"rmq/internal/wire/remoting"
 )
 
-// Machine is what a test puts in place of the real one. See [broker.Options].
+// Machine replaces the real one in a test. See [broker.Options].
 type Machine struct {
 	FS           vfs.FS
 	Dial         func(ctx context.Context, addr string) (net.Conn, error)

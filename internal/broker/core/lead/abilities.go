@@ -10,7 +10,7 @@ import (
 	"rmq/replication"
 )
 
-// Abilities are what only some replication modes can do. Each may be nil.
+// Abilities are the operations that only some replication modes have. Each may be nil.
 type Abilities struct {
 	Promoter  control.Promoter
 	Group     control.Group

@@ -59,7 +59,7 @@ func New(e *env.Env) *Lead {
 	}
 }
 
-// Attach gives the node its log. inner is what that wraps, or the same.
+// Attach gives the node its log. inner is the log that it wraps, or the same.
 func (l *Lead) Attach(log, inner replication.Log) {
 	l.log = log
 	l.Can = abilitiesOf(log, inner)
@@ -225,7 +225,7 @@ func (l *Lead) Await(ctx context.Context, try func() (done bool)) bool {
 	}
 }
 
-// CutOff reports whether this node has lost its majority as a raft leader, and knows no leader since. The others probably
+// CutOff reports whether this node has lost its majority as a raft leader, and has had no leader since. The others probably
 // have one, so requests do not wait here.
 func (l *Lead) CutOff() bool {
 	l.mu.Lock()

@@ -61,7 +61,7 @@ func (r Role) IsLeader() bool { return r.kind == replication.Leader }
 // IsFollower reports whether the log copies another node's, or waits to.
 func (r Role) IsFollower() bool { return r.kind == replication.Follower }
 
-// HasLeader reports whether a follower knows its leader.
+// HasLeader reports whether a follower has a leader.
 func (r Role) HasLeader() bool { return r.IsFollower() && r.Leader != "" }
 
 // Elected reports whether the other nodes take this one for their leader. Its log may not take appends yet.

@@ -64,7 +64,7 @@ func (s *Store) absentSince(topic string, queue int32, millis int64) error {
 	return nil
 }
 
-// Entries is that of the backend, but fails for the offsets of an absent bucket.
+// Entries calls the backend's, but fails for the offsets of an absent bucket.
 func (s *Store) Entries(topic string, queue int32, from int64, limit int) ([]format.CQEntry, error) {
 	entries, err := s.Backend.Entries(topic, queue, from, limit)
 	if errors.Is(err, engine.ErrOffsetTooSmall) {
@@ -73,7 +73,7 @@ func (s *Store) Entries(topic string, queue int32, from int64, limit int) ([]for
 	return entries, err
 }
 
-// Lookup is that of the backend, but fails for the positions of an absent bucket.
+// Lookup calls the backend's, but fails for the positions of an absent bucket.
 func (s *Store) Lookup(pos int64) (*engine.ReadResult, error) {
 	r, err := s.Backend.Lookup(pos)
 	if b := s.Absent.Load(); b != nil && pos >= b.From && pos < b.To && errors.Is(err, engine.ErrOffsetTooSmall) {

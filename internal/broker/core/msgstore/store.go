@@ -74,7 +74,7 @@ type Store struct {
 
 	Damage  damage
 	Trouble Trouble
-	// Unreached is set while the log says that it has a bucket, and this node has none. It matches [engine.ErrRepairing].
+	// Unreached is set while the log records that it has a bucket, and this node has none. It matches [engine.ErrRepairing].
 	Unreached atomic.Pointer[error]
 	Absent    atomic.Pointer[AbsentBucket] // set with Unreached, and also while the bucket is switched off
 	Poison    atomic.Pointer[error]        // the first fatal error

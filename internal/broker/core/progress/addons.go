@@ -17,7 +17,7 @@ type AddOns struct {
 	Waiting []Waiting
 }
 
-// Tracker is what Pops and Lites have in common.
+// Tracker has the methods that Pops and Lites share.
 type Tracker interface {
 	// ForgetTopics drops all that groups have in deleted topics.
 	ForgetTopics(gone map[string]bool)

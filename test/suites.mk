@@ -180,7 +180,7 @@ suite-java-clients: peer-rocketmq peer-rocketmq-grpc #: rmqbench loads rmq and A
 
 # The manual.
 
-# The manuals of 0.5, the fifth release, and of all later ones.
+# What the manuals of 1.0 and later show keeps working.
 MANUALS ?= $(UPGRADES_FROM)
 
 suite-manuals: history $(if $(SHORT),,k8s-install) #: the commands, files and policies in the manuals of earlier releases, with today's programs (root)

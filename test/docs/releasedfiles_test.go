@@ -167,13 +167,13 @@ func (r *release) documentedKeys(t *testing.T) (all []documentedKey) {
 
 const certificates = "tls.server.certPath=/c\ntls.server.keyPath=/k\ntls.server.trustCertPath=/ca"
 
-// companions are the keys that a key has always needed. Unlike [prerequisites], they do not follow today's programs.
+// companions are the keys that a key has needed since 1.0. Unlike [prerequisites], they do not follow today's programs.
 var companions = map[string]string{
 	"authenticationEnabled":       nodeSecretLine,
 	"authorizationEnabled":        nodeSecretLine + "\nauthenticationEnabled=true",
 	"tls.test.mode.enable":        certificates,
-	"tls.server.need.client.auth": certificates,
-	"tls.server.authClient":       certificates,
+	"tls.server.need.client.auth": certificates + "\ntls.server.mode=enforcing",
+	"tls.server.authClient":       certificates + "\ntls.server.mode=enforcing\ntls.server.need.client.auth=require",
 	"brokerRole":                  "brokerId=1",
 	"minInSyncReplicas":           "inSyncReplicas=2",
 	"objectStoreEncryption":       "objectStoreEndpoint=http://127.0.0.1:1\nobjectStoreBucket=b",

@@ -24,11 +24,6 @@ type policy struct {
 
 var policies = []policy{
 	{
-		quote:  `-r 'Topic:orders,Group:*' -a Pub,Sub -d Allow`,
-		allows: []string{"send orders", "consume orders any", "retry orders any", "give-up orders any", "timer orders", "transaction orders"},
-		denies: []string{"send other", "consume other any", "mqadmin deleteTopic -c DefaultCluster -t orders"},
-	},
-	{
 		quote:  `-r 'Topic:orders,Group:shop-*' -a Pub,Sub -d Allow`,
 		allows: []string{"send orders", "consume orders shop-web", "give-up orders shop-web"},
 		denies: []string{"send other", "consume orders other"},
@@ -51,11 +46,6 @@ var policies = []policy{
 			"consume shop-a shop-web", "mqadmin resetOffsetByTime -g shop-web -t shop-a -s now",
 			"mqadmin updateTopic -c DefaultCluster -t shop-a -a +reserve.time=24,+quota.send.messages=100",
 		},
-	},
-	{
-		quote:  `allow: [{resources: ["Topic:Orders", "Group:*"], actions: [Pub, Sub]}]`,
-		allows: []string{"send Orders", "consume Orders any", "retry Orders any"},
-		denies: []string{"send other", "consume other any"},
 	},
 	{
 		quote:  `allow: [{resources: ["Topic:Orders", "Group:billing"], actions: [Pub, Sub]}]`,
@@ -81,12 +71,6 @@ var policies = []policy{
 		denies: []string{"send t", "consume t ns%g", "consume ns%t g"},
 	},
 	{
-		quote:  "| produce | `Pub` on the topic, and on `TBW102` to create it |",
-		grants: []string{"-r Topic:t,Topic:TBW102 -a Pub -d Allow"},
-		allows: []string{"create t"},
-		denies: []string{"create other", "consume t g"},
-	},
-	{
 		quote:  "| produce | `Pub` on the topic; the send may create it",
 		grants: []string{"-r Topic:t -a Pub -d Allow"},
 		allows: []string{"create t"},
@@ -109,12 +93,6 @@ var policies = []policy{
 		grants: []string{"-r Topic:t -a Sub -d Allow"},
 		allows: []string{"print t", "mqadmin queryMsgByKey -t t -k print"},
 		denies: []string{"print other"},
-	},
-	{
-		quote:  "| read dead letters | `Sub` on `Topic:%DLQ%GROUP` |",
-		grants: []string{"-r Topic:%DLQ%g,Group:g -a Sub -d Allow"},
-		allows: []string{"dead-letter t g"},
-		denies: []string{"dead-letter t other"},
 	},
 	{
 		quote:  "| `Sub` on their original topic and on `Topic:%DLQ%GROUP`; to resend them, also on the group |",

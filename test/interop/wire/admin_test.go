@@ -327,7 +327,7 @@ func TestAdminFlags(t *testing.T) {
 				if letter == "h" || letter == "n" || long == "cplus" { // 4.9: C++ consumers, which say themselves what they are
 					continue
 				}
-				flag := regexp.MustCompile(`(?m)^ +-` + letter + `, --(\S+)( \S+)?  `).FindStringSubmatch(ours)
+				flag := regexp.MustCompile(`(?m)^ +-` + letter + `, --([\w-]+)(?:\[=true\|false\])?( \S+)?  `).FindStringSubmatch(ours)
 				require.NotEmpty(t, flag, "%s %s -%s,--%s", l, names[i], letter, long)
 				require.Equal(t, strings.ToLower(strings.ReplaceAll(long, "-", "")), strings.ReplaceAll(flag[1], "-", ""), "%s %s -%s: compared without hyphens", l, names[i], letter)
 				require.Equal(t, value, flag[2] != "", "%s %s -%s,--%s: whether it takes a value", l, names[i], letter, long)

@@ -78,20 +78,8 @@ CLIENT_SIM = -tags clientsim $(VIRTUAL) ./test/clientsim
 suite-client-sim: go-version #: the guarantees of the Go client in simulated runs; CELLS is a scenario, LOG=1 prints events
 	RMQ_LOG=$(LOG) $(call suite-test,$(if $(SEED),1,1000),16) -run TestContract $(CLIENT_SIM) $(ARGS)
 
-# The last release whose client had no contract.
-OLD_CLIENT = 93a815b8
-
-# An overlay replaces the files of package client with the old ones, which gain only Options.Dialer.
-suite-client-sim-old: history #: that simulation must fail each guarantee with an old client
-	@set -e; tmp=$$(mktemp -d); trap 'rm -rf $$tmp' EXIT; \
-	git archive $(OLD_CLIENT) client | tar -x -C $$tmp; \
-	sed -i -E 's,"rmq/internal/(buffers|config|host|run|vfs),"rmq/internal/base/\1,; s,"rmq/internal/bakfile,"rmq/internal/disk/bakfile,; s,"rmq/remoting","rmq/internal/wire/remoting",' $$tmp/client/*.go; \
-	sed -i 's|^\t"rmq/auth"|&; "rmq/internal/wire/remoting"|; s|^type Options struct {|& Dialer remoting.Dialer|' $$tmp/client/options.go; \
-	sed -i 's|remoting.ClientOptions{|& Dialer: o.Dialer,|' $$tmp/client/client.go; \
-	for file in $$({ ls client/*.go; cd $$tmp; ls client/*.go; } | sort -u); do \
-		printf '"%s":"%s"\n' $$file "$$(ls $$tmp/$$file 2>/dev/null)"; \
-	done | paste -sd, | sed 's|.*|{"Replace":{&}}|' > $$tmp/overlay.json; \
-	RMQ_OLD_CLIENT=1 $(call suite-test) -overlay $$tmp/overlay.json -run TestEveryPointFails $(CLIENT_SIM)
+suite-client-sim-faults: go-version #: that simulation must find a fault that is planted in the client, for each guarantee
+	$(call suite-test) -run TestPlantedFaults $(CLIENT_SIM) $(ARGS)
 
 # The real programs, on 127.0.0.1, .2 and .3.
 

@@ -7,14 +7,10 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"slices"
 	"strconv"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/labtest"
 )
@@ -26,36 +22,19 @@ func TestContract(t *testing.T) {
 	for seed := first; seed < first+n; seed++ {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			t.Parallel()
-			if report := runSeed(t, seed); report != "" {
+			if report := runSeed(t, os.Args[0], seed); report != "" {
 				t.Errorf("seed %d; repeat it with: make suite NAME=client-sim SEED=%d CELLS=%s\n%s", seed, seed, os.Getenv("RMQ_CELLS"), report)
 			}
 		})
 	}
 }
 
-// TestEveryPointFails proves that the checks can fail. It needs a client from before the contract: see make suite NAME=client-sim-old.
-func TestEveryPointFails(t *testing.T) {
-	if os.Getenv("RMQ_OLD_CLIENT") == "" {
-		t.Skip("run make suite NAME=client-sim-old")
-	}
-	left := []point{atLeastOnce, inOrder, callsEnd, boundedMemory, isolation, batchingPays}
-	for seed := 1; seed <= 100 && len(left) > 0; seed++ {
-		for line := range strings.Lines(runSeed(t, seed)) {
-			if i := slices.IndexFunc(left, func(p point) bool { return strings.HasPrefix(line, string(p)) }); i >= 0 {
-				t.Logf("seed %d: %s", seed, line)
-				left = slices.Delete(left, i, i+1)
-			}
-		}
-	}
-	require.Empty(t, left, "no seed violates these points")
-}
-
 // runSeed returns the violations of a seed, one a line. A process of its own gives the seed a heap that can be measured,
 // and confines a panic, a deadlock or a busy loop to it.
-func runSeed(t *testing.T, seed int) string {
+func runSeed(t *testing.T, program string, seed int) string {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, os.Args[0], "-test.run=^TestChild$", "-test.timeout=2m")
+	cmd := exec.CommandContext(ctx, program, "-test.run=^TestChild$", "-test.timeout=2m")
 	// With one thread, most runs of a seed take the same course.
 	cmd.Env = append(os.Environ(), "GOMAXPROCS=1", "RMQ_SEED="+strconv.Itoa(seed), "RMQ_CHILD_DIR="+t.TempDir())
 	cmd.Stderr = os.Stderr

@@ -2,7 +2,6 @@ package layout
 
 import (
 	"cmp"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,6 +9,7 @@ import (
 	"path"
 	"strconv"
 	"strings"
+	"uuid"
 
 	"rmq/engine/internal/disk"
 	"rmq/internal/base/config"
@@ -130,7 +130,7 @@ func refuseUnmarked(o *Shape) error {
 // CreateManifest makes the directory one of ours.
 func CreateManifest(o *Shape) error {
 	m := o.StoreManifest
-	m.StoreUUID = newUUID()
+	m.StoreUUID = uuid.NewV4().String()
 	m.FormatVersion = 1
 	if m.Format != "" {
 		m.FormatVersion = Version
@@ -224,15 +224,6 @@ func saveManifest(fsys vfs.FS, root string, m *StoreManifest) error {
 		return err
 	}
 	return fsys.SyncDir(root)
-}
-
-// newUUID is a random UUID, version 4.
-func newUUID() string {
-	var b [16]byte
-	_, _ = rand.Read(b[:])  // never fails
-	b[6] = b[6]&0x0f | 0x40 // the version
-	b[8] = b[8]&0x3f | 0x80 // the variant
-	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 }
 
 // OwnDir is the directory of our own files below the root. Apache never looks there.

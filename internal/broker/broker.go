@@ -214,7 +214,6 @@ func assemble(o Options) *Broker {
 // conditions returns the faults of all features.
 func (b *Broker) conditions() (all []health.Condition) {
 	if b.env.Draining.Load() {
-		// A raft leader of 0.6 looks for these words.
 		all = append(all, health.NotServing.New("the broker is stopping, and waits for its clients to move"))
 	}
 	for _, f := range b.features {

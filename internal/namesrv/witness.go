@@ -19,7 +19,7 @@ var bootID = sync.OnceValue(host.BootID)
 // pollWitness answers POLL_WITNESS.
 func (n *NameServer) pollWitness(_ *remoting.Conn, req *codec.Command, h *witness.PollHeader) *codec.Command {
 	info := &witness.Info{Run: n.witness.Run(), Host: bootID(), Master: n.routes.runningMaster(h.Cluster, h.Broker)}
-	info.Replicas, info.Nodes = n.routes.replicationAddrs(h.Cluster, h.Broker)
+	info.Replicas = n.routes.replicationAddrs(h.Cluster, h.Broker)
 	return succeed(req, nil, info)
 }
 
@@ -32,29 +32,25 @@ func (n *NameServer) claimTicket(c *remoting.Conn, req *codec.Command, h *witnes
 	return succeed(req, &witness.ClaimResponse{Granted: granted}, nil)
 }
 
-// replicationAddrs returns the replication addresses of all nodes of a broker name, sorted. Brokers up to 0.6 identify each other
-// by the host of brokerIP1, which older has.
-func (m *RouteInfoManager) replicationAddrs(cluster, name string) (addrs, older []string) {
+// replicationAddrs returns the replication addresses of all nodes of a broker name, sorted.
+func (m *RouteInfoManager) replicationAddrs(cluster, name string) (addrs []string) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	b := m.brokers[name]
 	if b == nil || b.Cluster != cluster {
-		return nil, nil
+		return nil
 	}
 	for _, addr := range b.BrokerAddrs {
 		live := m.live[brokerKey{name, addr}]
-		ip, _, err := net.SplitHostPort(addr)
-		if live == nil || err != nil {
+		if live == nil {
 			continue
 		}
-		if _, port, err := net.SplitHostPort(live.haAddr); err == nil {
+		if _, _, err := net.SplitHostPort(live.haAddr); err == nil {
 			addrs = append(addrs, live.haAddr)
-			older = append(older, net.JoinHostPort(ip, port))
 		}
 	}
 	slices.Sort(addrs)
-	slices.Sort(older)
-	return addrs, older
+	return addrs
 }
 
 // runningMaster returns the address of the master of a broker name, or "" if there is none or it is silent.

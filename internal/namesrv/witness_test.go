@@ -31,11 +31,8 @@ func TestAnyID(t *testing.T) {
 	}
 	register("x", 1)
 	require.Equal(t, map[int64]string{1: "x:1", 2: "y:1"}, register("y", 1))
-	addrs, older := m.replicationAddrs("c", "b")
-	require.Equal(t, []string{"x:2", "y:2"}, older)
-	require.Equal(t, []string{"ip2:2", "ip2:2"}, addrs)
-	addrs, _ = m.replicationAddrs("another", "b")
-	require.Empty(t, addrs)
+	require.Equal(t, []string{"ip2:2", "ip2:2"}, m.replicationAddrs("c", "b"))
+	require.Empty(t, m.replicationAddrs("another", "b"))
 	require.Equal(t, map[int64]string{0: "x:1", 1: "y:1"}, register("x", 0))
 	require.Equal(t, map[int64]string{0: "y:1"}, register("y", 0))
 }

@@ -99,11 +99,3 @@ func (n *Node) Segments() string {
 	}
 	return filepath.Join(n.Store, "commitlog")
 }
-
-// External programs use the following names, through internal/bench/driver/wire.
-
-// LogDir is [Node.Segments].
-func (n *Node) LogDir(string) string { return n.Segments() }
-
-// StartNode is [Node.Launch].
-func (*Cluster) StartNode(ctx context.Context, n *Node) error { return n.Launch(ctx) }

@@ -9,11 +9,6 @@ type PerMessage struct {
 	DiskBytes   *float64 `json:"disk_bytes,omitempty"`
 }
 
-// PerMessage returns the counts of one measurement.
-func (r *Result) PerMessage() PerMessage {
-	return perMessageOf(func(metric string) *float64 { return optional(metricNamed(metric).pick(r)) })
-}
-
 func perMessageOf(value func(metric string) *float64) PerMessage {
 	return PerMessage{
 		Syscalls:    value("syscalls"),

@@ -8,13 +8,13 @@ import (
 // listed returns the replication addresses that the name servers have for this broker name, sorted.
 func (s *Service) listed() (addrs []string) {
 	for _, w := range s.witnesses.list() {
-		addrs = append(addrs, w.Addresses()...)
+		addrs = append(addrs, w.Replicas...)
 	}
 	slices.Sort(addrs)
 	return slices.Compact(addrs)
 }
 
-// isAddressOf reports whether addr is the replication port of a node. Name servers up to 0.6 give it the host for clients.
+// isAddressOf reports whether addr is the replication port of a node. A configuration may give it the host for clients.
 func isAddressOf(addr, listen, client string) bool {
 	host, _, _ := net.SplitHostPort(client)
 	_, port, _ := net.SplitHostPort(listen)

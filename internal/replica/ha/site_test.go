@@ -106,7 +106,7 @@ func (m *member) Poll(context.Context) []witness.Info {
 	info := witness.Info{Addr: "witness", Run: m.w.witness.Load().Run()}
 	info.Master, _ = m.w.master.Load().(string)
 	for _, other := range m.w.members[:m.w.known.Load()] {
-		info.Nodes = append(info.Nodes, other.ip+":1")
+		info.Replicas = append(info.Replicas, other.ip+":1")
 	}
 	return []witness.Info{info}
 }

@@ -18,22 +18,13 @@ type Ticket struct {
 
 // Info is the response of a witness to a poll.
 type Info struct {
-	Addr  string   `json:"addr"`            // as the polling node reaches it
-	Run   string   `json:"run"`             // see [Witness.Run]
-	Host  string   `json:"host,omitempty"`  // the boot id of its machine
-	Nodes []string `json:"nodes,omitempty"` // the replication addresses of the broker name, with the hosts for clients
-	// Replicas are the same addresses as the nodes advertise them. Releases up to 0.6 neither send nor read them.
+	Addr string `json:"addr"`           // as the polling node reaches it
+	Run  string `json:"run"`            // see [Witness.Run]
+	Host string `json:"host,omitempty"` // the boot id of its machine
+	// Replicas are the replication addresses of all nodes of the broker name, as they advertise them.
 	Replicas []string `json:"replicas,omitempty"`
 	// Master is the client address of the registered master, if that has sent a heartbeat in the last seconds.
 	Master string `json:"master,omitempty"`
-}
-
-// Addresses returns the replication addresses of all nodes of the broker name.
-func (i *Info) Addresses() []string {
-	if i.Replicas != nil {
-		return i.Replicas
-	}
-	return i.Nodes
 }
 
 // FoundingPrefix begins the number of the ticket that gives an empty node the right to begin the log of a broker name.

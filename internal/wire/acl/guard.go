@@ -174,16 +174,6 @@ func (g *Guard) Sender(req *codec.Command) string {
 	return req.GetString(fieldAccessKey)
 }
 
-// Grants reports whether a sender may do one of the actions with a topic now. It serves clients that register first and
-// receive the messages of others later.
-func (g *Guard) Grants(sender string, from netip.Addr, name []byte, oneOf Actions) bool {
-	r := g.rules.Load()
-	if r == nil || !r.Authorize {
-		return true
-	}
-	return r.Caller(sender, from, netip.Addr{}).CheckTopic(name, oneOf) == nil
-}
-
 // Unlimited reports whether [Guard.Allowed] lets a request pass whatever it is about.
 func (g *Guard) Unlimited(req *codec.Command) bool {
 	return g.rules.Load().unlimited(req)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -14,51 +13,29 @@ import (
 	"rmq/message"
 )
 
-// This file is built in the tree of the first release too, so it spells out the requests that later ones have added.
-
 // feature is stored state that came after the first release. Package compat has a check of the same name.
 type feature struct {
-	name    string
-	lacking []string          // the releases that came before it
-	keys    map[string]string // of the brokers
-	write   func(s *session)
+	name  string
+	keys  map[string]string // of the brokers
+	write func(s *session)
 }
 
 var features = []feature{
-	{"timer", []string{"96aa08e"}, map[string]string{"timerMaxDelaySec": "2000000000"}, (*session).timer},
-	{"users", []string{"96aa08e"}, map[string]string{
+	{"timer", map[string]string{"timerMaxDelaySec": "2000000000"}, (*session).timer},
+	{"users", map[string]string{
 		"innerClientAuthenticationCredentials": `{"accessKey":"nodes","secretKey":"sample"}`,
 	}, (*session).users},
-	{"pop", []string{"96aa08e", "78ad959"}, nil, (*session).pop},
-	{"lite", []string{"96aa08e", "78ad959"}, nil, (*session).lite},
-	{"checksum", before04, nil, (*session).checksum},
-	{"deleted", before04, nil, (*session).deleted},
-	{"quotas", before05, nil, (*session).quotas},
-}
-
-// before04 are the releases before 0.4.
-var before04 = []string{"96aa08e", "78ad959", "6f888b8"}
-
-// before05 are the releases before 0.5.
-var before05 = append([]string{"93a815b"}, before04...)
-
-// before06 are the releases before 0.6.
-var before06 = append([]string{"889325c"}, before05...)
-
-// before10 are the releases before 1.0.
-var before10 = append([]string{"1d9181f"}, before06...)
-
-// has returns the features of the release.
-func (w *writer) has() []feature {
-	return slices.DeleteFunc(slices.Clone(features), func(f feature) bool {
-		return slices.Contains(f.lacking, w.release)
-	})
+	{"pop", nil, (*session).pop},
+	{"lite", nil, (*session).lite},
+	{"checksum", nil, (*session).checksum},
+	{"deleted", nil, (*session).deleted},
+	{"quotas", nil, (*session).quotas},
 }
 
 // featureKeys returns the configuration that the features need.
 func (w *writer) featureKeys() map[string]string {
 	keys := map[string]string{}
-	for _, f := range w.has() {
+	for _, f := range features {
 		maps.Copy(keys, f.keys)
 	}
 	return keys
@@ -74,7 +51,7 @@ func (w *writer) useFeatures(ctx context.Context, leader string, e *Expected, st
 	s := &session{addr: leader, invoke: func(req *codec.Command) (*codec.Command, error) {
 		return cl.Call(ctx, leader, req)
 	}}
-	for _, f := range w.has() {
+	for _, f := range features {
 		f.write(s)
 		if s.err != nil {
 			return fmt.Errorf("%s: %w", f.name, s.err)

@@ -101,7 +101,7 @@ func run(release, out string) error {
 	if err := os.MkdirAll(out, 0o755); err != nil {
 		return err
 	}
-	w := &writer{release: release, work: work}
+	w := &writer{work: work}
 	samples := map[string]func(dir string) (*Expected, error){
 		"engine": w.engine, "benchmark": w.benchmark,
 		"stopped": func(dir string) (*Expected, error) {
@@ -113,24 +113,18 @@ func run(release, out string) error {
 		"pair": func(dir string) (*Expected, error) {
 			return w.brokers(dir, syscall.SIGTERM, masterAndSlave())
 		},
-		"group": w.group,
-	}
-	if !slices.Contains(before04, release) {
-		samples["repaired"] = w.repaired
-		samples["bucket"] = w.bucket
-	}
-	if !slices.Contains(before06, release) {
-		samples["failover-paired"] = w.paired
-		samples["failover-master-alone"] = w.alone("master", "slave", syscall.SIGTERM)
-		samples["failover-slave-alone"] = w.alone("slave", "master", syscall.SIGKILL)
-		samples["retired"] = w.retired
-		samples["clock-forwards"] = stepped("8h")
-		samples["clock-back"] = stepped("-8h")
-		samples["trace"] = w.trace
-	}
-	if !slices.Contains(before10, release) {
-		samples["spares"] = w.spares
-		samples["curves"] = w.curves
+		"group":                 w.group,
+		"repaired":              w.repaired,
+		"bucket":                w.bucket,
+		"failover-paired":       w.paired,
+		"failover-master-alone": w.alone("master", "slave", syscall.SIGTERM),
+		"failover-slave-alone":  w.alone("slave", "master", syscall.SIGKILL),
+		"retired":               w.retired,
+		"clock-forwards":        stepped("8h"),
+		"clock-back":            stepped("-8h"),
+		"trace":                 w.trace,
+		"spares":                w.spares,
+		"curves":                w.curves,
 	}
 	for name, write := range samples {
 		dir := filepath.Join(work, name)
@@ -147,9 +141,6 @@ func run(release, out string) error {
 		}
 		log.Printf("%s: %d messages, %d offsets", name, len(e.Messages), len(e.Offsets))
 	}
-	if slices.Contains(before05, release) {
-		return nil
-	}
 
 	// The release has published this archive. Git stores equal files once, so the copy does not grow the history.
 	report, err := os.ReadFile("docs/report.tar.gz")
@@ -159,7 +150,7 @@ func run(release, out string) error {
 	return os.WriteFile(filepath.Join(out, "report.tar.gz"), report, 0o644)
 }
 
-type writer struct{ release, work string }
+type writer struct{ work string }
 
 // sample is the n-th message of a queue. Bodies follow from their place.
 func sample(topic string, queue int32, n int64) Message {

@@ -101,11 +101,7 @@ func (w *writer) alone(survivor, partner string, end syscall.Signal) func(dir st
 
 // retired is a master and its slave that are retired for good.
 func (w *writer) retired(dir string) (*Expected, error) {
-	args := []string{"wipeWritePerm", "-b", "Sample"}
-	if w.release != "1d9181f" { // 0.6 needed no flag
-		args = append(args, "--retire")
-	}
 	return w.cluster(dir, masterAndSlave(), func(c *cluster) error {
-		return errors.Join(c.admin("OK", args...), c.stopAll(syscall.SIGTERM))
+		return errors.Join(c.admin("OK", "wipeWritePerm", "-b", "Sample", "--retire"), c.stopAll(syscall.SIGTERM))
 	})
 }

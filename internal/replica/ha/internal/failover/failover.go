@@ -40,8 +40,8 @@ type State struct {
 type Hello struct {
 	State
 	Phase Phase `json:"phase"`
-	// Fit decides between equal logs before Preferred. nil: the node runs a release up to 0.6, and ignores it.
-	Fit *bool `json:"fit,omitempty"`
+	// Fit decides between equal logs before Preferred.
+	Fit bool `json:"fit"`
 }
 
 // Kind is the purpose of a message.

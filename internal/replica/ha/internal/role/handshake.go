@@ -16,7 +16,7 @@ var (
 
 // Hello describes a node in the state s.
 func (s *State) Hello(o Observation) failover.Hello {
-	h := failover.Hello{State: o.Disk, Phase: s.Phase, Fit: new(o.Fitness == 0)}
+	h := failover.Hello{State: o.Disk, Phase: s.Phase, Fit: o.Fitness == 0}
 	if h.Phase == failover.Starting {
 		h.Phase = failover.Alone
 	}
@@ -163,8 +163,8 @@ func (m *Machine) compare(a, b failover.State) int {
 func breakTie(a, b failover.Hello) int {
 	first := a.Preferred
 	switch {
-	case b.Fit != nil && *a.Fit != *b.Fit:
-		first = *a.Fit
+	case a.Fit != b.Fit:
+		first = a.Fit
 	case a.Preferred == b.Preferred:
 		return cmp.Compare(b.Node, a.Node)
 	}

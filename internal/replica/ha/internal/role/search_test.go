@@ -302,7 +302,7 @@ func (w *situation) key(seed maphash.Seed) uint64 {
 			write(&h, e.out.Message)
 			for _, f := range e.inbox {
 				write(&h, int(f.kind), f.pos, len(f.log))
-				write(&h, f.plain, f.successor, f.hello.Fit != nil && *f.hello.Fit)
+				write(&h, f.plain, f.successor, f.hello.Fit)
 				write(&h, f.hello.State)
 				write(&h, f.hello.Phase)
 				write(&h, f.message)

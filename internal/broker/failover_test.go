@@ -173,10 +173,10 @@ func TestWitnessClient(t *testing.T) {
 	var all []witness.Info
 	until(t, "the witness lists the node", func() bool {
 		all = w.Poll(t.Context())
-		return len(all) == 1 && len(all[0].Nodes) == 1
+		return len(all) == 1 && len(all[0].Replicas) == 1
 	})
 	require.Equal(t, addr, all[0].Addr)
-	require.Equal(t, fmt.Sprint("127.0.0.1:", b.Config().HAListenPort), all[0].Nodes[0])
+	require.Equal(t, fmt.Sprint("127.0.0.1:", b.Config().HAListenPort), all[0].Replicas[0])
 
 	ticket := witness.Ticket{Number: "1", Run: all[0].Run}
 	for _, node := range []string{"first", "second", "first"} {

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/base/clockstep"
+	"rmq/internal/broker/addon/delay"
 	"rmq/internal/broker/core/produce"
 	"rmq/internal/wire/codec"
 	"rmq/message"
@@ -189,6 +190,38 @@ func TestDelayLevels(t *testing.T) {
 	require.Equal(t, protocol.ResponsePullNotFound, p.pull("tool", "T", 3, 0, "*", 1500*time.Millisecond).code)
 	b.lead.Term().Resume()
 	require.Equal(t, "waits", string(p.await("T", 3, 0).Body))
+}
+
+// Proves that a start after a crash repeats no delivery, and takes no other message with the same body for a copy.
+func TestDelayLevelsOutliveTheirProgress(t *testing.T) {
+	t.Parallel()
+	keys := []string{"messageDelayLevel=1s", "flushDelayOffsetInterval=600000"}
+	dir := t.TempDir()
+	b := startBroker(t, Options{Settings: settings(t, dir, keys...)})
+	p := connect(t, b)
+	const count = 2*delay.DeliverBatch + 2
+	for i := range count {
+		p.send("T", i%2, "same", "DELAY", "1")
+		p.send("T", i%2, "same", "DELAY", "0")
+	}
+	progressed := func(to int64) {
+		until(t, "all are delivered", func() bool { return b.delay.Schedule.Progress()[1] == [2]int64{to, to} })
+	}
+	progressed(count)
+
+	b.lead.Term().Suspend()
+	p.send("T", 0, "same", "DELAY", "1")
+	p.await(message.TopicSchedule, 0, count)
+	crashed := t.TempDir()
+	require.NoError(t, os.CopyFS(crashed, os.DirFS(dir)))
+	b = startBroker(t, Options{Settings: settings(t, crashed, keys...)})
+	progressed(count + 1)
+
+	require.NoError(t, b.store.WaitDispatchedPos(t.Context(), b.store.Max()))
+	for queue, want := range []int64{count + 1, count} {
+		_, high, _ := b.store.QueueRange("T", int32(queue))
+		require.Equal(t, want, high, "queue %d", queue)
+	}
 }
 
 // Progress that lies outside its queue is brought to its nearer end, Apache's unquoted keys are read.

@@ -61,13 +61,8 @@ type books struct {
 	waits      time.Time // what is delayed has come by then
 	newest     int64     // epoch of the leaders that clients have met
 	split      bool      // clients went from a promoted node to an older master: see twoWriters
-	shocks     []shock
 	underWay   []*entry  // at a promotion
 	promotions int       // that have succeeded
-	harmed     bool      // an event has harmed the links of the leader
-	serving    int64     // the epoch of the leader that the consumer has; 0: none
-	planned    int64     // the last epoch that an event has ended on purpose
-	led        time.Time // when a leader with sound links was last met
 }
 
 // failure is a broken promise.
@@ -137,9 +132,6 @@ func (b *books) meet() {
 		return
 	}
 	b.note(leader)
-	if leader != b.w.narrow {
-		b.led = time.Now()
-	}
 	lead := leader.Status()
 	all := true
 	for _, m := range b.w.nodes {
@@ -212,7 +204,7 @@ func (b *books) audit() error {
 		if e.synced || e.body == "" { // it is about a table
 			continue
 		}
-		b.history.Send(b.message(e, found[e.body]))
+		b.history.Send(b.message(e))
 		if e.excused == "" {
 			owed[e.body] = found[e.body]
 		}
@@ -230,7 +222,7 @@ func (b *books) audit() error {
 }
 
 // message returns the guarantees of an entry, after the faults of the story.
-func (b *books) message(e *entry, copies []ledger.Copy) ledger.Message {
+func (b *books) message(e *entry) ledger.Message {
 	m := ledger.Message{ID: e.body, Due: e.due, Excuse: e.excused}
 	switch e.told {
 	case refused:
@@ -240,9 +232,6 @@ func (b *books) message(e *entry, copies []ledger.Copy) ledger.Message {
 	}
 	if e.never {
 		m.Transaction = ledger.RolledBack
-	}
-	if len(copies) > 0 && b.again(e, copies[0].Stored) {
-		m.Repeats = ledger.Unlimited
 	}
 	return m
 }
@@ -314,7 +303,6 @@ func (b *books) follow(ctx context.Context) {
 	reached := time.Now()
 	for now := range run.Ticks(ctx, 100*time.Millisecond) {
 		leader := b.w.leader()
-		b.watchFailover(leader)
 		if leader == nil && b.w.cutOff == nil {
 			reached = now // the time begins with the next leader
 		}

@@ -55,11 +55,9 @@ var all = []event{
 	}},
 	{"administer", noLeader, (*world).administer},
 	{"stop leader", noLeader, func(w *world) error {
-		w.books.planHandOver(w.leader())
 		return w.leader().stop()
 	}},
 	{"kill leader", noLeader, func(w *world) error {
-		w.books.shock(time.Now(), progressPeriod)
 		w.leader().kill()
 		return nil
 	}},
@@ -69,7 +67,6 @@ var all = []event{
 	}},
 	{"stop other", noOther, func(w *world) error { return w.other().stop() }},
 	{"kill other", noOther, func(w *world) error {
-		w.books.shock(time.Now(), progressPeriod) // it may be a leader that is cut off
 		w.other().kill()
 		return nil
 	}},
@@ -95,7 +92,6 @@ var all = []event{
 		}
 		return noLeader(w)
 	}, func(w *world) error {
-		w.expectTakeover()
 		w.setCutOff(w.leader(), true)
 		return nil
 	}},
@@ -106,7 +102,6 @@ var all = []event{
 		return cmp.Or(noOther(w), noLeader(w))
 	}, (*world).narrowLeader},
 	{"cut link of pair", noWitness, func(w *world) error {
-		w.expectTakeover()
 		w.setApart(true)
 		return nil
 	}},

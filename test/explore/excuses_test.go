@@ -40,10 +40,9 @@ var (
 	lagAfterCut  = quote("A slave that was in sync has every message that got `SEND_OK`, apart from W if it has lost power since.")
 	twoWriters   = quote("A master that is cut off from its successor accepts sends until they meet, and those are truncated then.")
 
-	// These have no entry to name them: see restart, mayBeginAt and shock.
+	// These have no entry to name them: see restart and mayBeginAt.
 	_ = quote("A running consumer is moved there only if it pulls from the current leader within two minutes.")
 	_ = quote("A queue that has lost all its messages in a promotion may continue after their offsets.")
-	_ = quote("every 10 s (`flushDelayOffsetInterval`); with failover: 1 s | later progress: messages come again")
 )
 
 // Proves that the manual still has each sentence that the judge relies on.
@@ -75,10 +74,8 @@ func (b *books) excuse(pos int64, onlyAlone bool, why string) {
 // beforeCut excuses what a power cut of a node may take. The node has no network any more.
 func (b *books) beforeCut(m *machine, st replication.Status) {
 	if b.w.set.sync {
-		b.shock(time.Now(), progressPeriod)
 		return
 	}
-	b.shock(time.Now(), progressPeriod+flushPeriod)
 	if st.Durable < st.Written {
 		m.forgot = true
 	}
@@ -110,7 +107,6 @@ func (b *books) beforeCut(m *machine, st replication.Status) {
 //
 // It returns the function that takes all that back: a promotion that is rejected, or becomes a switch-over, excuses nothing.
 func (b *books) beforePromotion(m *machine) (undo func()) {
-	earlier := b.shock(time.Now(), time.Since(m.met)+progressPeriod) // its log may end at any time since they met
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	known, was := len(b.entries), b.w.promoted[m]
@@ -147,7 +143,6 @@ func (b *books) beforePromotion(m *machine) (undo func()) {
 	return func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		b.shocks[earlier].reach = -1
 		if !was {
 			delete(b.w.promoted, m)
 		}
@@ -191,68 +186,6 @@ func (b *books) mayBeginAt(queue int, offset int64, found func(body string) bool
 		}
 	}
 	return b.promotions > 0 && offset <= lost
-}
-
-// shock is an end of the leader at which it had yet to write down how far it was with delayed messages.
-type shock struct {
-	at    time.Time
-	reach time.Duration // how old the progress may be that is left
-}
-
-const (
-	progressPeriod = 11 * time.Second // delay levels are written down so often
-	flushPeriod    = 11 * time.Second // and the log is flushed so often under ASYNC_FLUSH
-)
-
-// shock adds one, and returns its index.
-func (b *books) shock(at time.Time, reach time.Duration) int {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.w.set.topology == dual || b.w.set.topology == failover { // a master without its slave can write nothing down
-		for _, m := range b.w.nodes {
-			reach = max(reach, at.Sub(m.met)+progressPeriod)
-		}
-	}
-	if b.w.set.topology == raft { // nor can a leader whose entries do not arrive
-		reach = max(reach, at.Sub(b.led)+progressPeriod)
-	}
-	b.shocks = append(b.shocks, shock{at, reach})
-	return len(b.shocks) - 1
-}
-
-// again reports whether a message that came at a time may come a second time.
-func (b *books) again(e *entry, came time.Time) bool {
-	return e.kind == "delayed" && slices.ContainsFunc(b.shocks, func(s shock) bool {
-		since := s.at.Sub(came)
-		return since >= 0 && since <= s.reach
-	})
-}
-
-// watchFailover adds a shock when the clients of a pair lose their master after an event has harmed its links. Slow disks delay
-// that beyond what the event can expect. A raft group can lose a leader at any time while links are narrow or all disks are slow.
-// A planned hand-over must repeat nothing even then.
-func (b *books) watchFailover(leader *machine) {
-	var epoch int64
-	if leader != nil {
-		epoch = leader.Status().Epoch
-	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	allSlow := !slices.ContainsFunc(b.w.nodes, func(m *machine) bool { return m.syncTime == 0 })
-	unsteady := b.w.set.topology == raft && (b.w.narrow != nil || allSlow) && b.serving != b.planned
-	harmed := b.w.set.topology == failover && b.harmed || unsteady
-	if harmed && b.serving != 0 && epoch != b.serving {
-		b.shocks = append(b.shocks, shock{time.Now(), progressPeriod})
-	}
-	b.serving = epoch
-}
-
-// planHandOver notes that an event ends the epoch of a leader on purpose.
-func (b *books) planHandOver(leader *machine) {
-	epoch := leader.Status().Epoch
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.planned = epoch
 }
 
 // returnTime is a little less than the manual's, which begins with the takeover.

@@ -43,17 +43,6 @@ func (w *world) setApart(yes bool) {
 	w.cluster.Cut(w.nodes[0].IP, w.nodes[1].IP, yes)
 }
 
-// expectTakeover notes that the leader is about to lose its link, and cannot replicate its progress with delayed messages.
-func (w *world) expectTakeover() {
-	if w.set.topology.failsOver() {
-		w.books.mu.Lock()
-		w.books.harmed = true
-		w.books.mu.Unlock()
-		// It appends until it resigns, and keeps those records if it leads again.
-		w.books.shock(time.Now().Add(5*time.Second), progressPeriod)
-	}
-}
-
 // mayBeAlone reports whether a master may have acknowledged messages with one copy. While its health says so, a
 // copy at the other node does not count: that node may not take over.
 func (m *machine) mayBeAlone() bool {

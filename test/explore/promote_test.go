@@ -68,7 +68,6 @@ func (w *world) askToLead(m *machine, fields ...string) (r protocol.PromoteRespo
 
 func (w *world) transfer(leader *machine, peer string) {
 	if leader != nil {
-		w.books.planHandOver(leader)
 		resp, err := w.clients.Call(leader, request(codec.RequestTransferLeader, "peer", peer))
 		w.log.note("the lead is given to %s: %v %v", peer, resp, err)
 	}

@@ -26,7 +26,6 @@ var large = []string{"PAD", strings.Repeat("x", 2*mtu)}
 
 // narrowLeader lets only small packets pass from the leader to the other nodes.
 func (w *world) narrowLeader() error {
-	w.expectTakeover()
 	w.setNarrow(w.leader(), true)
 	w.send("large", 0, 0, large)
 	return nil
@@ -83,9 +82,6 @@ func (w *world) heal() {
 	}
 	for _, m := range w.nodes {
 		if m.syncTime > 0 {
-			if w.set.topology == raft { // a leader resigns if its last slow sync outlasts those of the others
-				w.books.shock(time.Now().Add(m.syncTime), progressPeriod)
-			}
 			m.setSyncTime(0)
 		}
 	}

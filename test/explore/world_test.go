@@ -70,7 +70,6 @@ type machine struct {
 func newWorld(set switches, seed uint64) *world {
 	w := &world{set: set, rng: rand.New(rand.NewPCG(seed, 1)), promoted: map[*machine]bool{}}
 	w.books = &books{w: w}
-	w.books.led = time.Now()
 	w.pops = newPoppers(w)
 	w.bucket.disk = vfstest.NewHeap()
 	spec := set.spec()
@@ -120,9 +119,6 @@ func (m *machine) mount(disk vfs.FS) vfs.FS {
 
 // start runs a broker on the machine.
 func (m *machine) start() error {
-	if m.w.set.topology.failsOver() && m.w.leader() == nil { // the last one has lost its majority, and has written nothing down since
-		m.w.books.shock(time.Now(), time.Since(m.w.books.led)+progressPeriod)
-	}
 	m.warned = m.w.listsSuccessor(m)
 	// A start that waits for ever must fail like any other event, so that its story is shrunk.
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)

@@ -4,8 +4,8 @@
 //
 //	delay transform recall
 //		the feature; how a message begins to wait; the recall of a timed one
-//	schedule spans stepped
-//		delay levels; those that cannot be read; their times after a step of the clock
+//	schedule copies spans stepped
+//		delay levels; those that an earlier leader has delivered; those that cannot be read; their times after a step of the clock
 //	timed timercheck timermetrics
 //		the connection of package timer; its progress in the form of Apache; its figures
 //	waiting

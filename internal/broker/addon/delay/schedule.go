@@ -32,7 +32,7 @@ import (
 // ScheduleService delivers messages with a delay level. They wait in [message.TopicSchedule], in the
 // queue of their level. When they are due, it stores them again in their own topic and queue
 // (org.apache.rocketmq.broker.schedule.ScheduleMessageService). Order within a level is kept, except for messages
-// that cannot be read, see [span]. After a crash a message may come twice, since progress is saved at intervals.
+// that cannot be read, see [span]. Deliveries since the last save of the progress are found again, see [copySearch].
 //
 // It runs on a master only, see [ScheduleService.SetMaster]. Goroutine: schedule.
 type ScheduleService struct {
@@ -52,9 +52,10 @@ type ScheduleService struct {
 	undeliverable func(topic string, queue int, offset, count int64, err error) // reports messages that are given up
 	home          func(topic string, queue int32) int32                         // see timer.Options
 
-	seen   [][]arrival // of level i+1, for the goroutine that delivers
-	stalls []stall     // likewise
-	heads  []head      // likewise
+	seen     [][]arrival  // of level i+1, for the goroutine that delivers
+	stalls   []stall      // likewise
+	heads    []head       // likewise
+	searches []copySearch // likewise
 
 	mu      sync.Mutex
 	offsets []int64        // of level i+1: the first not delivered
@@ -259,6 +260,7 @@ func (s *ScheduleService) deliver(ctx context.Context) error {
 	s.seen = make([][]arrival, len(s.delays))
 	s.stalls = make([]stall, len(s.delays))
 	s.heads = make([]head, len(s.delays))
+	s.searches = make([]copySearch, len(s.delays))
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	saved := s.clock()
@@ -415,7 +417,7 @@ func (s *ScheduleService) deliverRun(ctx context.Context, level int, offset int6
 		return end, nil
 	}
 
-	// A record that cannot be restored keeps its place as an empty append, so that put moves the offset past it.
+	// A record that cannot be restored, or has its copy, keeps its place as an empty append, so that put moves the offset past it.
 	var as []*engine.Append
 	due = s.countDue(&r, level, offset, due)
 	if due == 0 {
@@ -430,9 +432,18 @@ func (s *ScheduleService) deliverRun(ctx context.Context, level int, offset int6
 			s.undeliverable(message.TopicSchedule, level, offset+int64(len(as)), 1, err)
 			encoded = nil
 		}
+		if encoded != nil && s.hasCopy(ctx, level, rec, encoded) {
+			encoded = nil
+		}
 		as = append(as, &engine.Append{Record: encoded})
 	})
+	if ctx.Err() != nil {
+		return offset, ctx.Err() // the search was cut short
+	}
 	next, err := s.put(ctx, level, offset, as)
+	if err != nil {
+		s.searches[level] = copySearch{} // an append that has failed may be in the log all the same
+	}
 	s.finish(level, offset, next)
 	background.Yield()
 	return next, err

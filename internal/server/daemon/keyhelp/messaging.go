@@ -27,7 +27,7 @@ var delayKeys = group{"Delayed and timed messages", []text{
 	{
 		key: "flushDelayOffsetInterval",
 		meaning: "Interval between saves of the delivery progress of delay levels, at most 1 s in a raft group. " +
-			"A crash repeats the deliveries since the last save.",
+			"After a crash the deliveries since the last save are looked up in their queues.",
 	},
 	{
 		key:     "delayOffsetUpdateVersionStep",

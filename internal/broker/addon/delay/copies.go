@@ -1,0 +1,91 @@
+package delay
+
+import (
+	"bytes"
+	"context"
+
+	"rmq/engine"
+	"rmq/internal/disk/format"
+	"rmq/message"
+)
+
+// Progress is saved at intervals, so a new term begins with messages that an earlier one has delivered. Their copies are
+// the evidence. A level is delivered in order, so its search ends at the first message without a copy, and later deliveries
+// cost nothing. A copy that cannot be read counts as missing: the message then comes twice, and is not lost.
+
+// copySearch is the search for the earlier deliveries of one level.
+type copySearch struct {
+	over bool
+	next map[engine.QueueName]int64 // the offset after the last copy that was found in a queue
+}
+
+// hostSlack is the difference in size between two copies if the address of one broker is IPv4 and that of the other IPv6.
+const hostSlack = 12
+
+// hasCopy reports whether the destination of the waiting record rec has the record encoded already.
+func (s *ScheduleService) hasCopy(ctx context.Context, level int, rec, encoded []byte) bool {
+	search := &s.searches[level]
+	var waiting, want message.Record
+	if search.over || message.ParseRecord(rec, &waiting) != nil || message.ParseRecord(encoded, &want) != nil {
+		return false
+	}
+	if search.next == nil {
+		search.next = map[engine.QueueName]int64{}
+		search.over = s.store.WaitDispatchedPos(ctx, s.store.Max()) != nil
+	}
+
+	queue := engine.QueueName{Topic: string(want.Topic), ID: want.QueueID}
+	offset, known := search.next[queue]
+	var err error
+	if !known {
+		offset, err = s.store.OffsetByTime(queue.Topic, queue.ID, s.earliestCopy(level, &waiting), engine.LowerBound)
+	}
+	for err == nil && !search.over && ctx.Err() == nil {
+		var entries []format.CQEntry
+		if entries, err = s.store.Entries(queue.Topic, queue.ID, offset, DeliverBatch); len(entries) == 0 {
+			break
+		}
+		for _, e := range entries {
+			offset++
+			fits := e.Offset > waiting.PhysicalOffset && max(e.Size-want.Size, want.Size-e.Size) <= hostSlack
+			if fits && s.isCopyAt(e.Offset, &want) {
+				search.next[queue] = offset
+				return true
+			}
+		}
+	}
+	*search = copySearch{over: true}
+	return false
+}
+
+// earliestCopy returns the earliest store time that a copy of a waiting record can have.
+func (s *ScheduleService) earliestCopy(level int, waiting *message.Record) int64 {
+	if s.clockSteps().LastBack() != 0 {
+		return waiting.StoreTimestamp
+	}
+	return waiting.StoreTimestamp + s.delays[level].Milliseconds()
+}
+
+// isCopyAt reports whether the record at pos is the message want.
+func (s *ScheduleService) isCopyAt(pos int64, want *message.Record) (same bool) {
+	found, _ := s.store.Lookup(pos) // after an error it is empty
+	defer found.Release()
+	found.Each(func(rec []byte) {
+		var got message.Record
+		same = message.ParseRecord(rec, &got) == nil && sameMessage(&got, want)
+	})
+	return same
+}
+
+// sameMessage ignores what a store stamps into a record. Without an id, equal records may be two messages.
+func sameMessage(a, b *message.Record) bool {
+	unstamped := func(r *message.Record) []byte {
+		return message.AppendPropertiesWithout([]byte(nil), r.Properties, message.PropCRC)
+	}
+	return len(a.Properties.Get(message.PropUniqKey)) > 0 &&
+		a.BornTimestamp == b.BornTimestamp &&
+		a.ReconsumeTimes == b.ReconsumeTimes &&
+		a.Flag == b.Flag &&
+		bytes.Equal(a.Body, b.Body) &&
+		bytes.Equal(unstamped(a), unstamped(b))
+}

@@ -56,6 +56,8 @@ type Order struct {
 	AcceptIncomplete bool
 	// Replaces is the result of [Service.NewestEpoch] when the command began.
 	Replaces int64
+
+	declined bool // the successor of this node has declined to lead
 }
 
 // ErrSaving is the result of a promotion that is committed, while the disk has not saved that yet. The node leads once it has.
@@ -160,8 +162,8 @@ func (p *promotion) prepare() error {
 	if s.state().Rules {
 		s.witnesses.pollOnce(p.ctx) // the operator may have just stopped the master
 	}
-	if master := p.runningMaster(); master != "" {
-		return witness.RunningMaster(master)
+	if err := p.runningRival(); err != nil {
+		return err
 	}
 	if st := s.state(); st.Rules && st.Follows() {
 		return s.objection()
@@ -172,14 +174,15 @@ func (p *promotion) prepare() error {
 // contactWait is the time in which a master must show that it runs. One that is frozen keeps its connections open.
 const contactWait = 500 * time.Millisecond
 
-// runningMaster returns the client address of a master of this log that could switch over, or "".
-func (p *promotion) runningMaster() string {
+// runningRival returns an error if a node of this log responds that is the master and could switch over, or is about to lead.
+func (p *promotion) runningRival() error {
 	s := p.s
 	s.mu.Lock()
 	before, group, stock := s.lastSeen, s.rec.Group, s.mStock
+	successor := s.rec.Successor
 	s.mu.Unlock()
 	if stock {
-		return "" // Apache's master cannot switch over
+		return nil // Apache's master cannot switch over
 	}
 
 	ctx, cancel := context.WithTimeout(p.ctx, contactWait)
@@ -188,7 +191,12 @@ func (p *promotion) runningMaster() string {
 	for _, g := range all {
 		replaced := era(g.Epochs.Last()) < era(p.Replaces)
 		if g.leads() && !g.Stalled && !replaced && (g.Group == group || group == 0) {
-			return g.Client
+			return witness.RunningMaster(g.Client)
+		}
+		// The release may be on its way, and cannot be recalled: both nodes would lead, and neither would yield.
+		if g.ID == successor && g.Group == group && !g.Stalled && !p.declined && !s.state().Rules {
+			return fmt.Errorf("not promoted: %s has stepped down for %s, which responds and is about to lead: "+
+				"wait for that, or stop it first", s.o.ID, successor)
 		}
 	}
 
@@ -197,9 +205,9 @@ func (p *promotion) runningMaster() string {
 	defer s.mu.Unlock()
 	responded := slices.ContainsFunc(all, func(g sighting) bool { return g.Client == s.mClient })
 	if !responded && ctx.Err() != nil && s.lastSeen.end > before.end && time.Since(s.lastSeen.at) < contactWait/2 {
-		return s.mClient
+		return witness.RunningMaster(s.mClient)
 	}
-	return ""
+	return nil
 }
 
 // incomplete returns the rejection of a slave that is being filled.

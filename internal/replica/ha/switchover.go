@@ -161,7 +161,7 @@ const releaseDeclined = "has stepped down for this node, which has lost the end 
 func (s *Service) takeBack(heard int64) {
 	// On another goroutine, because a promotion ends the one that follows.
 	s.group.TryGo("take back", func(ctx context.Context) error {
-		_, err := s.Obey(ctx, Order{AcceptLoss: true, Replaces: heard})
+		_, err := s.Obey(ctx, Order{AcceptLoss: true, Replaces: heard, declined: true})
 		switch {
 		case err == nil:
 			s.o.Logger.Warn("switch-over undone: the successor has lost the end of the log, and this node leads again")

@@ -1,6 +1,7 @@
 package ha
 
 import (
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -75,6 +76,29 @@ func TestSwitchOverInterrupted(t *testing.T) {
 	require.Equal(t, replication.Follower, a.start().s.Role())
 	inSync(t, b.start().node, 1)
 	x.audit(b.node)
+}
+
+// Proves that a master which has stepped down is not promoted beside a successor that has yet to save its lead, and is once that is gone.
+func TestPromotionDuringSwitchOver(t *testing.T) {
+	t.Parallel()
+	_, a, b := newSite(t, syncMode)
+	inSync(t, a.node, 1)
+	c, err := a.s.successor(t.Context(), "")
+	require.NoError(t, err)
+
+	b.s.roles.mu.Lock() // keeps the release waiting, as a slow disk does
+	resume := sync.OnceFunc(b.s.roles.mu.Unlock)
+	defer resume()
+	require.NoError(t, a.s.switchTo(t.Context(), c))
+	_, err = a.s.Promote(t.Context(), true)
+	require.ErrorContains(t, err, "is about to lead")
+	resume()
+	inSync(t, b.node, 1)
+	require.Equal(t, replication.Follower, a.s.Role())
+
+	b.crash(0)
+	_, err = a.s.Promote(t.Context(), true)
+	require.NoError(t, err)
 }
 
 // Proves that a master which has stepped down leads again, with all messages, if its successor has lost some in a power cut.

@@ -16,7 +16,7 @@ FIVE_CLIENTS   := $(addprefix $(WIRE_FIVE)/target/,java python node $(if $(SHORT
 
 java-sources = $(1)/pom.xml $(wildcard $(1)/src/main/java/*/*.java)
 define package-java
-	@command -v javac >/dev/null && command -v mvn >/dev/null || { echo "make: this needs a JDK (25 or later) and Maven: run make tools"; exit 1; }
+	@command -v javac >/dev/null && command -v mvn >/dev/null || { echo "make: this needs a JDK (25 or later) and Maven 3.10"; exit 1; }
 	cd $(<D) && $(INTEROP_MVN) -P $* package
 	@touch $@
 endef

@@ -76,7 +76,7 @@ fn body(m: &MessageView) -> String {
     String::from_utf8_lossy(m.body()).into_owned()
 }
 
-fn message(a: &Fields, transaction: bool) -> Outcome<impl Message> {
+fn message(a: &Fields, transaction: bool) -> Outcome<impl Message + use<>> {
     let mut m = MessageBuilder::builder().set_topic(a["topic"].clone()).set_body(a["body"].clone().into_bytes());
     if let Some(tag) = a.get("tag") {
         m = m.set_tag(tag);

@@ -57,6 +57,12 @@ func (w *world) corrupt() error {
 		if damage == fault.Unreadable {
 			m.sectors = append(m.sectors, vfstest.Rule{Op: vfs.OpRead, Match: name, Err: vfs.ErrIO, Sector: true, Offset: int64(at)})
 			m.faulty.Add(m.sectors[len(m.sectors)-1])
+			if path.Dir(name) == m.logDir() {
+				if m.pages == nil {
+					m.pages = map[sector][]byte{}
+				}
+				m.pages[sector{name, int64(at)}] = pageAt(was, int64(at))
+			}
 			return nil
 		}
 		err = fault.Overwrite(m.Disk, name, was, damage.Apply(was, at, other, w.rng))
@@ -66,6 +72,25 @@ func (w *world) corrupt() error {
 		return err
 	}
 	return nil
+}
+
+// sector is the page around an offset of a file.
+type sector struct {
+	file   string
+	offset int64
+}
+
+func pageAt(file []byte, offset int64) []byte {
+	const size = 4096
+	begin := min(int(offset-offset%size), len(file))
+	return bytes.TrimRight(file[begin:min(begin+size, len(file))], "\x00")
+}
+
+// isRewritten reports whether a bad sector of the log has got new records. They may have no other copy, and a drive remaps it.
+func (m *machine) isRewritten(r vfstest.Rule) bool {
+	was, ofLog := m.pages[sector{r.Match, r.Offset}]
+	now, err := vfs.ReadFile(m.Disk, r.Match)
+	return ofLog && err == nil && !bytes.HasPrefix(was, pageAt(now, r.Offset))
 }
 
 // Each file of a pair is written again from the other. No replica has them.

@@ -52,17 +52,18 @@ type world struct {
 type machine struct {
 	*sim.Node
 	w        *world
-	earlier  *vfstest.Heap   // has older versions of its files
-	faulty   *vfstest.Faulty // the drive as the process sees it
-	throttle *vfstest.Faulty // above faulty
-	syncTime time.Duration   // see setSyncTime
-	sectors  []vfstest.Rule  // bad ones; each start meets them anew
-	over     *atomic.Bool    // the process has ended
-	logHit   bool            // its log has been corrupted
-	met      time.Time       // when it last had all that the leader had
-	forgot   bool            // a power cut has taken something that the others may count on it for
-	wiped    bool            // it has not had all since it got an empty disk
-	warned   bool            // at its start a name server has listed its successor
+	earlier  *vfstest.Heap     // has older versions of its files
+	faulty   *vfstest.Faulty   // the drive as the process sees it
+	throttle *vfstest.Faulty   // above faulty
+	syncTime time.Duration     // see setSyncTime
+	sectors  []vfstest.Rule    // bad ones; each start meets them anew, except rewritten ones of the log
+	pages    map[sector][]byte // what those of the log held when they went bad
+	over     *atomic.Bool      // the process has ended
+	logHit   bool              // its log has been corrupted
+	met      time.Time         // when it last had all that the leader had
+	forgot   bool              // a power cut has taken something that the others may count on it for
+	wiped    bool              // it has not had all since it got an empty disk
+	warned   bool              // at its start a name server has listed its successor
 
 	corrupted []string // files, since the last start
 }
@@ -107,6 +108,7 @@ func (s switches) spec() sim.Spec {
 
 // mount returns the drive of a new process.
 func (m *machine) mount(disk vfs.FS) vfs.FS {
+	m.sectors = slices.DeleteFunc(m.sectors, m.isRewritten)
 	m.faulty = vfstest.NewFaulty(disk, m.sectors...)
 	if m.w.set.slow {
 		m.faulty.Add(vfstest.Rule{Op: vfs.OpSync, Delay: 30 * time.Millisecond})

@@ -121,6 +121,10 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 		// If the checkpoint has neither of our checksums, another program has written it since, or it is corrupt. So its
 		// time must not make the scan begin later than ours would.
 		if st.CheckpointSum != pageSum && st.NextSum != pageSum && o.Format == "" && !pageGone {
+			// Beside our own mark of a crash it is more likely corrupt, and must not make synced records look torn.
+			if ld.MayBeOwn = ld.aborted && !foreignAbort; ld.MayBeOwn {
+				ld.Synced = st.Flushed
+			}
 			foreign = true
 			if st.Logics != nil {
 				ld.page.Logics = min(ld.page.Logics, *st.Logics)

@@ -24,6 +24,8 @@ import (
 type Opening struct {
 	State                     *layout.StoreState // nil: missing, unreadable or out of date
 	Acked                     int64              // the position in the file of that name, or 0
+	Synced                    int64              // without State: the log was on disk up to here all the same
+	MayBeOwn                  bool               // it is adopted only for its checkpoint, which may be corrupt instead
 	Adopted, Rebooted, Closed bool               // as in the report of the recovery
 
 	Dropped *Dropped   // set if the end that is truncated may have been acknowledged
@@ -34,7 +36,7 @@ type Opening struct {
 // The log was whole below it, so whatever is wrong there is corruption and not a torn write.
 func (ld *Opening) promised() int64 {
 	if ld.State == nil {
-		return 0
+		return ld.Synced
 	}
 	return max(ld.State.Flushed, ld.Acked)
 }
@@ -74,7 +76,9 @@ func (h *Healer) AtOpen(ctx context.Context, ld *Opening, pos int64, cause error
 		return false, file.Err
 	}
 	// Apache leaves stale records after the end of its log. Its queues tell them from those after a hole.
-	if ld.Adopted && !unreadable && h.queues.MaxPos() <= next {
+	// A log that may be our own is left to the replicas, since they would truncate their intact copies to match.
+	mayBeStale := ld.Adopted && pos >= promised && (!ld.MayBeOwn || !h.Replicated())
+	if mayBeStale && !unreadable && h.queues.MaxPos() <= next {
 		return false, nil
 	}
 	torn := pos >= promised && !unreadable && file.Unreadable(pos, next) == nil && ld.looksTorn(file, pos, next, follows)

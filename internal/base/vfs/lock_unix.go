@@ -166,6 +166,8 @@ func (l *osLock) Close() error {
 		return nil
 	}
 	delete(lockTable.held, l.id)
+	// A child between fork and exec shares the descriptor, and would keep a flock beyond the close.
+	_ = unix.Flock(l.fd, unix.LOCK_UN) // the close is what remains
 	err := unix.Close(l.fd)
 	l.fd = -1
 	if err != nil {

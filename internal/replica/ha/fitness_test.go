@@ -108,8 +108,10 @@ func TestStopLeavesMaster(t *testing.T) {
 		"before the slave is a partner again": func(w *site, m, s *member) *member {
 			s.crash(0)
 			m.await("alone")
+			eventually(w.t, func() bool { return len(m.s.slaveStreams()) == 0 }, "the old stream has ended")
 			s.start()
 			eventually(w.t, func() bool { return strings.Contains(s.s.Failover().Unready, "not the partner") }, "it is not ready")
+			eventually(w.t, func() bool { return len(m.s.slaveStreams()) > 0 }, "the master has attached it")
 			m.close()
 			return s
 		},

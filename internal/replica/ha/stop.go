@@ -40,10 +40,11 @@ func (s *Service) part() {
 // tryToPart sends the machine [role.Stop], and reports whether that need not be repeated.
 func (s *Service) tryToPart(ctx context.Context, last bool) bool {
 	st := s.state()
-	stop := role.Stop{Last: last, Expects: s.transfer.expects()}
-	if st.Phase == failover.Waiting && s.hasPartner() {
-		stop.Parted = !s.isPartnerAt(ctx)
-	}
+	parted := st.Phase == failover.Waiting && s.hasPartner() && !s.isPartnerAt(ctx)
+
+	// The links must be those of the state that the machine decides in.
+	s.roles.mu.Lock()
+	stop := role.Stop{Last: last, Expects: s.transfer.expects(), Parted: parted}
 	conns := s.slaveStreams()
 	if c, ok := s.state().Session.(*peerConn); ok {
 		conns = []*peerConn{c}
@@ -53,7 +54,9 @@ func (s *Service) tryToPart(ctx context.Context, last bool) bool {
 		l.CaughtUp = c.acked.Load() >= s.Appended()
 		stop.Links = append(stop.Links, l)
 	}
-	err := s.step(stop)
+	err := s.stepLocked(&occasion{}, stop)
+	s.roles.mu.Unlock()
+
 	for _, c := range conns {
 		if c.pair.released.Load() {
 			run.Sleep(s.running, releaseWait, c.pair.done)
@@ -63,13 +66,12 @@ func (s *Service) tryToPart(ctx context.Context, last bool) bool {
 	return err == nil && s.state().Turn == st.Turn || err != nil && !errors.Is(err, role.ErrNeeded)
 }
 
-// isPartnerAt reports whether the other node of the epoch file responds, and has this one as its partner.
+// isPartnerAt reports whether the other node of the epoch file responds, and has this one as its partner. It waits
+// as long as ctx allows, since a slow partner may be waiting for this node.
 func (s *Service) isPartnerAt(ctx context.Context) bool {
 	s.mu.Lock()
 	addr := s.rec.Leader
 	s.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, s.o.HoldOff)
-	defer cancel()
 	g, err := s.lookout.greet(ctx, addr)
 	return err == nil && g.Pair != nil && g.Pair.Partner == s.node
 }

@@ -165,6 +165,17 @@ func TestEachRuleIsNeeded(t *testing.T) {
 	}
 }
 
+// Proves that a master that may stop stays alone until it has ended, and so leads at its next start without its slave.
+func TestStoppingMasterStaysAlone(t *testing.T) {
+	w := scripted(weakening{})
+	w.play("B joins A")
+	links := w.links(0)
+	links[0].Fitness = Stopping
+	require.NoError(t, w.do(0, Stop{Links: links}))
+	require.Empty(t, w.play("A pairs B; A restarts"))
+	require.True(t, w.nodes[0].leads)
+}
+
 // Proves the promises for random scripts, with saves that fail and crashes after them.
 func TestRandomScripts(t *testing.T) {
 	rng := rand.New(rand.NewPCG(labtest.Seed(t), 0))

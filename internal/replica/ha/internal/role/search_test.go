@@ -224,13 +224,17 @@ var ownMoves = map[string]move{
 		if !n.closing {
 			return false
 		}
+		if n.parted {
+			w.kill(i)
+			return true
+		}
 		turn := n.m.s.Turn
 		stop := Stop{Links: w.links(i), Expects: n.expects && other.running}
 		stop.Parted = n.m.s.Phase == failover.Waiting && (!other.running || other.saved.Partner != n.id)
 		if !n.m.s.Rules || w.do(i, stop) == nil && n.m.s.Turn == turn {
 			// A master that is alone knows no slave that has not connected yet.
 			w.excused = w.excused || n.leads && len(stop.Links) == 0 && !n.expects && len(w.reigns) == 1
-			w.kill(i)
+			n.parted = true
 		}
 		return true
 	},
@@ -318,7 +322,7 @@ func (w *situation) key(seed maphash.Seed) uint64 {
 		write(&h, n.file, n.saved)
 		write(&h, n.id)
 		write(&h, n.had)
-		write(&h, n.surveyed, n.rival, n.m.waited)
+		write(&h, n.surveyed, n.rival, n.m.waited, n.parted)
 		if n.order != nil {
 			write(&h, *n.order)
 		}

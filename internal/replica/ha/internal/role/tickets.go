@@ -42,6 +42,9 @@ func (m *Machine) session(links []Link) Link {
 
 // seekPartner is rule 5.
 func (m *Machine) seekPartner(slaves []Link) {
+	if m.closing {
+		return // its Stop may have succeeded already, and a partner would keep it waiting at its next start
+	}
 	for _, l := range slaves {
 		if !m.c.Failover || !l.KeepsUp || !m.mayPair(l) || !l.Polled || l.Fitness.Has(Stalled) {
 			continue

@@ -83,6 +83,7 @@ type process struct {
 	saved   file
 	fitness Fitness
 	closing bool
+	parted  bool // its Stop has succeeded; other events may come before the process ends
 	expects bool
 
 	surveyed bool // it has looked for another master since its start

@@ -122,6 +122,7 @@ func TestFarBehindOnFullDisk(t *testing.T) {
 	sameLog(t, m, s)
 	require.Zero(t, s.broken())
 	s.wrap = nil
+	s.o.Rebooted = true
 	t.Logf("%d moments", len(cuts))
 	for i := 0; i < len(cuts); i += 1 + len(cuts)/40 {
 		s.close()

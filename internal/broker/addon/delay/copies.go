@@ -34,15 +34,20 @@ func (s *ScheduleService) hasCopy(ctx context.Context, level int, rec, encoded [
 		search.over = s.store.WaitDispatchedPos(ctx, s.store.Max()) != nil
 	}
 
+	// A copy follows its original in the log, so the search needs the bucket only if the original came from there.
+	store := s.local
+	if waiting.PhysicalOffset < store.Min() {
+		store = s.store
+	}
 	queue := engine.QueueName{Topic: string(want.Topic), ID: want.QueueID}
 	offset, known := search.next[queue]
 	var err error
 	if !known {
-		offset, err = s.store.OffsetByTime(queue.Topic, queue.ID, s.earliestCopy(level, &waiting), engine.LowerBound)
+		offset, err = store.OffsetByTime(queue.Topic, queue.ID, s.earliestCopy(level, &waiting), engine.LowerBound)
 	}
 	for err == nil && !search.over && ctx.Err() == nil {
 		var entries []format.CQEntry
-		if entries, err = s.store.Entries(queue.Topic, queue.ID, offset, DeliverBatch); len(entries) == 0 {
+		if entries, err = store.Entries(queue.Topic, queue.ID, offset, DeliverBatch); len(entries) == 0 {
 			break
 		}
 		for _, e := range entries {

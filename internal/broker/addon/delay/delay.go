@@ -125,6 +125,7 @@ func (svc *Service) Routes(m *rpc.Mux) {
 func (svc *Service) Load() (err error) {
 	s := svc.Schedule
 	s.store = msgstore.Fenced{Store: svc.store}
+	s.local = svc.store.Local()
 	s.host = svc.StoreHost
 	s.deleted = svc.meta.Deletions.Covers
 	if s.delays, err = message.ParseDelayLevels(svc.Conf().MessageDelayLevel); err != nil {

@@ -37,6 +37,7 @@ import (
 // It runs on a master only, see [ScheduleService.SetMaster]. Goroutine: schedule.
 type ScheduleService struct {
 	store         msgstore.Backend
+	local         msgstore.Backend // without the bucket
 	meta          tables.MetaLog
 	clock         func() time.Time
 	storeClock    func() time.Time

@@ -50,7 +50,8 @@ func (m *Machine) seekPartner(slaves []Link) {
 			continue
 		}
 		m.leadPaired(l.Conn)
-		var steps []Action
+		// The slave may still lack messages that this node has acknowledged alone, and can win with a longer log after a power cut.
+		steps := []Action{Sync{}}
 		if m.flaw != pairedUnsaved {
 			steps = append(steps, SavePartner{Conn: l.Conn, Saved: failover.Saved{Partner: l.Node, Heard: m.o.Disk.Heard}})
 		}

@@ -602,7 +602,8 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 	// The walk ends at the first bytes that are not a record. A record can have the right length and checksum and still
 	// lack pages, so one that looks torn is checked further. A unit needs no such check: its checksum covers all of it.
 	var tornErr error
-	covered := ld.State != nil && ld.State.Bare != nil && *ld.State.Bare < pos // the record before has a checksum
+	// covered is set if the record before has a checksum. The first of all has none before it: the state file vouches for it.
+	covered := ld.State != nil && ld.State.Bare != nil && (*ld.State.Bare < pos || *ld.State.Bare == pos && pos < ld.State.Dispatched)
 	visit := func(at int64, r *message.Record) bool {
 		has := r.HasChecksum()
 		if s.log.Units == nil && covered && !has && s.heal.LostChecksum(s.log.FileCopy(), at, r) {

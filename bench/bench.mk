@@ -33,7 +33,7 @@ bench-against: build ## the broker of commit REF against this one, in short turn
 # The engine in process is a part of rmqbench, so each build needs its own.
 AGAINST_ENGINE = --against=$$old/rmqbench --reps=8 --duration=1s --warmup=500ms --settle=0s --segment=64MiB
 
-bench-failover: build build-faults ## the default events and every client of rmqbench failover, the unmodified Java client 4.9.8 too: REPL=raft OUT=dir ARGS='--trials=100 --rate=50%'
+bench-failover: build build-faults ## the default events and every client of rmqbench failover, the unmodified Java client 4.9.8 too: REPL=raft OUT=dir ARGS=--trials=100
 	@if command -v java >/dev/null && command -v mvn >/dev/null; then $(MAKE) --no-print-directory $(WIRE_JAVA)/target/client49/classpath; fi
 	$(BIN)/rmqbench failover --repl=$(or $(REPL),raft) $(if $(OUT),--out $(OUT)) \
 		--java-client="$$(test ! -f $(WIRE_JAVA)/target/client49/classpath || echo java -Xms256m -Xmx256m -Duser.home=/tmp/rmqbench-java -cp $(WIRE_JAVA)/target/client49/classes:$$(cat $(WIRE_JAVA)/target/client49/classpath) failover.Main)" $(ARGS)

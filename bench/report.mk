@@ -86,12 +86,12 @@ STEP_engine          = run --driver=embedded --flush=async,sync --write=pwrite,m
 STEP_reads           = run --driver=wire --load=catch-up --backlog=256MiB --segment=64MiB --topics=1,256 --read=mmap,pread \
 	--duration=2s --warmup=500ms $(DECIDE)
 
-STEP_failover-raft  = failover $(LOADED_FLAGS)
-STEP_failover-slave = failover --repl=async --events=kill --trials=$(REPS) --log=256MiB
+STEP_failover-raft  = failover $(LOADED_FLAGS) --resume
+STEP_failover-slave = failover --repl=async --events=kill --trials=$(REPS) --log=256MiB --resume
 
 # The trials of a system are a step each, KIND.SYSTEM. Without fsync the load must outlast the 30 s after which the kernel
 # writes back.
-TRIALS_failover-systems = failover --trials=$(shell expr $(REPS) + $(REPS) / 2)
+TRIALS_failover-systems = failover --trials=$(shell expr $(REPS) + $(REPS) / 2) --resume
 TRIALS_powercut-async   = powercut --flush=async --resume $(CUT_FLAGS)
 TRIALS_powercut-sync    = powercut --flush=sync --duration=3s --resume $(CUT_FLAGS)
 TRIALS_powercut-group   = powercut --flush=sync --repl=group --duration=3s --resume $(CUT_FLAGS)
@@ -101,8 +101,8 @@ FAILOVERS := $(call trials_of,failover-systems,$(SYSTEMS) $(if $(findstring rock
 POWERCUTS := $(call trials_of,powercut-async,$(CUT_SYSTEMS),$(CACHED) artemis) $(call trials_of,powercut-sync,$(CUT_SYSTEMS),%) \
 	$(call trials_of,powercut-group,$(CUT_SYSTEMS),$(SYNCED_GROUP))
 
-RUNS  = main durability modes-link modes-streaming many-topics steady engine reads $(sort $(PIECES) $(ALL_PIECES) $(LOG_PIECES))
-STEPS = $(RUNS) failover-raft failover-slave $(FAILOVERS) $(POWERCUTS)
+RUNS  = main durability modes-link modes-streaming many-topics steady engine reads failover-raft failover-slave $(sort $(PIECES) $(ALL_PIECES) $(LOG_PIECES))
+STEPS = $(RUNS) $(FAILOVERS) $(POWERCUTS)
 
 flags_of = $(or $(STEP_$(1)),$(if $(filter vs-%,$(1)),$(call $(if $(filter %.log,$(1)),log_)piece,$(1:vs-%=%)),\
 	$(TRIALS_$(basename $(1))) --driver=$(call class_of,$(1))))
@@ -157,19 +157,14 @@ $(RUNS:%=report-%): report-%: report-peers
 	@$(call renewed,$(HERE))
 	$(if $(BUDGET)$(FIXED),,grep -qs '"complete": *true' $(HERE)/manifest.json ||) { $(step); }
 
-# A failover does not resume.
-report-failover-raft report-failover-slave: report-%: report-peers
-	@$(call renewed,$(HERE))
-	grep -qs '"complete": *true' $(HERE)/failover.json || { rm -rf $(HERE); $(step); }
-
 # The trials of a rival do not depend on rmq's build, so they stay until its version changes.
 version_of = $(or $(VERSION_$(1)),$(shell sed -n '/<id>$(1:%-dledger=%)</,/<\/profile>/s/.*<version>\(.*\)<.*/\1/p' bench/peers/pom.xml | head -1),none)
 VERSION_nats     = $(NATS:v%=%)
 VERSION_rabbitmq = $(RABBITMQ)
-KEPT = [ -e $(HERE)/earlier ] && grep -qs '"version": *"$(call version_of,$(call class_of,$*))"' $(HERE)/*.json
+KEPT = [ -e $(HERE)/earlier ] && grep -rqs '"version": *"$(call version_of,$(call class_of,$*))"' $(HERE)
 
 $(FAILOVERS:%=report-%): report-%: report-peers
-	$(KEPT) || { $(call renewed,$(HERE)); [ -e $(HERE)/outages.json ] || { $(step); }; }
+	$(KEPT) || { $(call renewed,$(HERE)); $(step); }
 
 # What a rival loses without fsync depends on this setting alone.
 WRITE_BACK = [ $$(cat /proc/sys/vm/dirty_expire_centisecs) = 3000 ] || \

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rmq/cmd/rmqbench/internal/resultdir"
 	"rmq/internal/measure/report"
 	"rmq/internal/measure/results"
 )
@@ -64,12 +62,6 @@ With --by=FACTOR=LEVEL it compares within one run: B is the cells with that leve
 			render, ok := renderers[format]
 			if !ok {
 				return usage("--format=%s is unknown: use text, md or json", format)
-			}
-
-			// Two failover runs also have the unavailable window, which is not a metric.
-			plain := by == "" && html == "" && svg == "" && failIfSlower.text == "" && metrics == ""
-			if plain && resultdir.Has(dirs[0], results.FailoverFile) && resultdir.Has(dirs[1], results.FailoverFile) {
-				return compareFailover(stdout, dirs, format, opt.Band)
 			}
 
 			var runs [2]*results.Run
@@ -133,16 +125,6 @@ With --by=FACTOR=LEVEL it compares within one run: B is the cells with that leve
 	cmd.Flags().StringVar(&metrics, "metric", "", "`metrics` that decide the exit code: "+metricNames()+" (default outage, objective, tput or p99)")
 	strictFlag(cmd.Flags(), &strict, "leave out measurements that failed a check")
 	return cmd
-}
-
-// compareFailover compares two failover runs.
-func compareFailover(stdout io.Writer, dirs []string, format string, band float64) error {
-	a, _, errA := results.ReadFailover(dirs[0])
-	b, _, errB := results.ReadFailover(dirs[1])
-	if err := cmp.Or(errA, errB); err != nil {
-		return &exitError{exitUsage, err}
-	}
-	return report.CompareFailover(stdout, format, a, b, results.CompareFailover(a, b, band))
 }
 
 // parseShare reads a share below 1, as 5% or 0.05.

@@ -2,11 +2,13 @@ package main
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/drive"
+	"rmq/internal/measure/factor"
 	"rmq/internal/measure/results"
 )
 
@@ -15,6 +17,13 @@ const leastDisk = 64 << 20
 
 // addFaults gives a plan what the faults of its cells need.
 func (f *runFlags) addFaults(p *harness.Plan) error {
+	p.Cells = slices.DeleteFunc(p.Cells, func(c results.Cell) bool {
+		why := f.cannotInject(c)
+		if why != "" {
+			p.Absent = append(p.Absent, results.Absent{Cell: c, Why: "the fault " + c.Fault() + " needs " + why})
+		}
+		return why != ""
+	})
 	disk := f.diskBytes
 	faults := slices.ContainsFunc(p.Cells, func(c results.Cell) bool { return c.Fault() != "" })
 	switch {
@@ -35,6 +44,30 @@ func (f *runFlags) addFaults(p *harness.Plan) error {
 		const block = 4096
 		d, err := drive.New(dir, cmp.Or(disk, bytes)/block*block, seed)
 		return poweredDrive{d}, d.Close, err
+	}
+	return nil
+}
+
+// cannotInject describes what is missing for the fault of a cell, or returns "".
+func (f *runFlags) cannotInject(c results.Cell) string {
+	fault := factor.FaultNamed(c.Fault())
+	switch {
+	case fault.Injected && (!factor.IsRMQ(c.Driver) || slices.Contains(peerNames(), c.Driver) && c.Driver != factor.Ours):
+		return "brokers of rmq under --driver=wire, rmq or grpc"
+	case fault.Needs(c.Mode()) != "":
+		return fault.Needs(c.Mode())
+	case (fault.Links || fault.Disks) && !results.Has(f.wire.FaultsDir, "mqbroker"):
+		return "brokers whose links and disks can fail: run `make build-faults`"
+	}
+	return ""
+}
+
+// cameBack fails if a system stayed away after a fault.
+func cameBack(run *results.Run) error {
+	for rep, part := range run.Measurements {
+		if part.Fault != nil && part.Fault.Why != "" {
+			return fmt.Errorf("%s, trial %d: %s", rep.Cell.ID(), rep.Block+1, part.Fault.Why)
+		}
 	}
 	return nil
 }

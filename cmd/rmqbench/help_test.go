@@ -47,7 +47,7 @@ func TestHelpAll(t *testing.T) {
 	newRunCmd(io.Discard, io.Discard).Flags().VisitAll(func(f *pflag.Flag) {
 		require.Contains(t, all, f.Name)
 	})
-	for command, rare := range map[string]string{"run": "against", "report": "publish", "failover": "other-trials", "powercut": "add"} {
+	for command, rare := range map[string]string{"run": "against", "report": "publish", "failover": "java-client", "powercut": "add"} {
 		require.NotContains(t, listed(command, "--help"), rare)
 		require.Contains(t, listed(command, "--help-all"), rare)
 	}

@@ -1,64 +1,50 @@
 package main
 
 import (
+	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/measure/report"
-	"rmq/internal/measure/results"
+	"rmq/internal/lab/drive"
+	"rmq/internal/lab/labtest"
 )
 
-// Proves that --add replaces the rows that are played again, keeps the others in their order, and refuses another load.
-func TestPowerCutAdd(t *testing.T) {
-	row := func(driver string, acked int) *results.Cut {
-		return &results.Cut{Cell: results.Cell{Driver: driver, Flush: "sync", Repl: "none"}, Trials: []results.CutTrial{{Acked: acked}}}
+// Proves that --resume measures only the missing rows, that --add replaces those that it measures, and that neither takes
+// another load.
+func TestPowerCutsAddUp(t *testing.T) {
+	labtest.Needs(t, labtest.Need{What: "a drive", Missing: drive.Missing})
+	out := t.TempDir()
+	powercut := func(want int, flags string) string {
+		cmd := exec.CommandContext(t.Context(), "rmqbench", strings.Fields("powercut --disk=512MiB --segment=4MiB --rate=500 --out="+out+" "+flags)...)
+		printed, err := cmd.CombinedOutput()
+		require.Equal(t, want, cmd.ProcessState.ExitCode(), "%v\n%s", err, printed)
+		return string(printed)
 	}
-	f := cutFlags{add: true}
-	f.runFlags = *parsed(t, "--duration=2s")
-	f.out = t.TempDir()
-	_, err := f.begin(nil, time.Second)
-	require.ErrorContains(t, err, "--add needs the --out of earlier power cuts")
-
-	first := &results.PowerCuts{Command: []string{"first"}, LoadS: 1, Systems: []*results.Cut{row("kafka", 1), row("nats", 2)}}
-	require.NoError(t, first.Write(f.out))
-	_, err = f.begin(nil, 2*time.Second)
-	require.ErrorContains(t, err, "use --duration=1s")
-
-	run, err := f.begin([]string{"second"}, time.Second)
-	require.NoError(t, err)
-	run.Put(row("ours", 3))
-	run.Put(row("kafka", 4))
-	require.Equal(t, []*results.Cut{row("kafka", 4), row("nats", 2), row("ours", 3)}, run.Systems)
-	require.Equal(t, []string{"first"}, run.Command)
-	require.Equal(t, [][]string{{"second"}}, run.Added)
-}
-
-// Proves that rows which differ only in their write mode or in a key neither replace nor vouch for each other, and that
-// a row of an earlier release has the default settings.
-func TestPowerCutRows(t *testing.T) {
-	released := results.Cell{Driver: "ours", Flush: "sync", Repl: "none"}
-	pwrite, mmap := released, released
-	pwrite.Write = "pwrite"
-	mmap.Write = "mmap"
-	keyed := pwrite.With(map[string]string{"set.messageIndexEnable": "false"})
-
-	run := &results.PowerCuts{}
-	put := func(c results.Cell) { run.Put(&results.Cut{Cell: c, Trials: []results.CutTrial{{Acked: 1, BackS: 1}}}) }
-	put(released)
-	require.True(t, run.Has(pwrite, 1))
-	for _, c := range []results.Cell{mmap, keyed} {
-		require.False(t, run.Has(c, 1))
-		require.Nil(t, run.Of(c))
-		put(c)
+	runs := func() map[string]string {
+		run, err := powerCutsIn(out)
+		require.NoError(t, err)
+		ids := map[string]string{}
+		for rep := range run.Measurements {
+			require.NotContains(t, ids, rep.Cell.Flush)
+			ids[rep.Cell.Flush] = rep.RunID
+		}
+		return ids
 	}
-	put(pwrite)
-	require.Len(t, run.Systems, 3)
 
-	var table strings.Builder
-	require.NoError(t, report.NewPowerCuts(run).Markdown(&table))
-	require.Contains(t, table.String(), "rmq, mmap writes")
-	require.Contains(t, table.String(), "messageIndexEnable=false")
+	require.Contains(t, powercut(exitUsage, "--add"), "--add needs the --out of earlier power cuts")
+	require.Regexp(t, `powercut .* 0 +kept`, powercut(exitOK, "--flush=sync --duration=500ms"))
+	first := runs()
+	require.Contains(t, powercut(exitUsage, "--flush=sync"), "use --add or --resume")
+	require.Contains(t, powercut(exitUsage, "--add --duration=2s"), "use --duration=0.5s")
+
+	powercut(exitOK, "--resume")
+	resumed := runs()
+	require.Equal(t, first["sync"], resumed["sync"])
+	require.NotEmpty(t, resumed["async"])
+
+	powercut(exitOK, "--flush=sync --add")
+	require.NotEqual(t, first["sync"], runs()["sync"])
+	require.Equal(t, resumed["async"], runs()["async"])
 }

@@ -9,12 +9,12 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"rmq/cmd/rmqbench/internal/outage"
 	"rmq/cmd/rmqbench/internal/performance"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/resultstest"
@@ -77,8 +77,8 @@ func TestReportKeepsTrialsOfRivals(t *testing.T) {
 	}{{"kafka", version, true}, {"kafka", "3.0.0", false}, {"ours", version, false}} {
 		dir := t.TempDir()
 		step := filepath.Join(dir, "failover-systems."+c.driver)
-		trials := outage.Run{Systems: []outage.System{{Driver: c.driver, Target: results.Target{Version: c.version}}}}
-		require.NoError(t, trials.Write(step))
+		require.NoError(t, os.Mkdir(step, 0o755))
+		require.NoError(t, os.WriteFile(filepath.Join(step, "outages.json"), []byte(`{"version": "`+c.version+`"}`), 0o644))
 		require.NoError(t, os.WriteFile(filepath.Join(step, "earlier"), nil, 0o644))
 		out := runMake(t, "-s", "-o", "report-peers", "report-"+filepath.Base(step), "MEASURE=echo", "REPORT_DIR="+dir)
 		assert.Equal(t, c.kept, out == "", c)
@@ -156,23 +156,21 @@ func knownReport(t *testing.T) (dir string, brokers *results.Store) {
 		write(step)
 	}
 
-	cuts := results.PowerCuts{Version: "0.1.0", Started: resultstest.Epoch, Sysctl: map[string]string{"vm.dirty_expire_centisecs": "60000"}}
-	for name, trial := range map[string]results.CutTrial{
-		"kafka":    {Acked: 9, Missing: 8, LostS: 40, BackS: 1},
-		"rabbitmq": {Acked: 9, Missing: 9, BackS: 1, Why: "cannot open " + dir + "/queue"},
-	} {
-		cuts.Put(&results.Cut{
-			Cell: results.Cell{Driver: name}, Class: results.ClassD1a, Target: results.Target{Name: name}, Trials: []results.CutTrial{trial},
-		})
-	}
+	// The steps of an earlier report stay as 1.0 wrote them.
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "powercut-async"), 0o755))
-	require.NoError(t, cuts.Write(filepath.Join(dir, "powercut-async")))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "powercut-async", "powercut.json"), []byte(`{"schema": 1, "version": "0.1.0",
+		"started": "`+resultstest.Epoch.Format(time.RFC3339)+`", "sysctl": {"vm.dirty_expire_centisecs": "60000"}, "systems": [
+		{"cell": {"driver": "kafka"}, "durability_class": "D1a", "target": {"name": "kafka"},
+			"trials": [{"acked": 9, "missing": 8, "lost_s": 40, "back_s": 1}]},
+		{"cell": {"driver": "rabbitmq"}, "durability_class": "D1a", "target": {"name": "rabbitmq"},
+			"trials": [{"acked": 9, "missing": 9, "back_s": 1, "why": "cannot open `+dir+`/queue"}]}]}`), 0o644))
 
-	for driver, next := range map[string][]float64{"rocketmq-dledger": {7e6, 9e6, 8e6, 8e6}, "ours": {1e4, 2e4, 1e4, 2e4}} {
-		kills := outage.Run{Version: "0.1.0", Started: resultstest.Epoch, Systems: []outage.System{
-			{Driver: driver, Target: results.Target{Name: driver}, NextUS: next},
-		}}
-		require.NoError(t, kills.Write(filepath.Join(dir, "failover-systems."+driver)))
+	for driver, outagesS := range map[string][]float64{"rocketmq-dledger": {7, 9, 8, 8}, "ours": {0.01, 0.02, 0.01, 0.02}} {
+		trials := map[string][]results.Fault{}
+		for _, s := range outagesS {
+			trials[driver] = append(trials[driver], results.Fault{Acked: 9, OutageS: &s})
+		}
+		require.NoError(t, resultstest.WriteTrials(filepath.Join(dir, "failover-systems."+driver), results.Manifest{Tool: results.ToolFailover}, "async", trials))
 	}
 	return dir, brokers
 }

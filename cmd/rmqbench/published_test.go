@@ -35,8 +35,8 @@ func TestPageFromItsRun(t *testing.T) {
 		}
 	}})
 	require.NoError(t, err)
-	cut := &results.Cut{Cell: cells[0], Class: results.ClassD1, Target: results.Target{Name: "rmq"}, Trials: []results.CutTrial{{Acked: 9, BackS: 1}}}
-	require.NoError(t, (&results.PowerCuts{Systems: []*results.Cut{cut}}).Write(st.Dir()))
+	cuts := map[string][]results.Fault{"ours": {{Acked: 9, OutageS: new(1.0)}}}
+	require.NoError(t, resultstest.WriteTrials(st.Dir()+"/runs/a", results.Manifest{Tool: results.ToolPowerCut}, "sync", cuts))
 	docs := t.TempDir()
 	require.NoError(t, publication{page: filepath.Join(docs, "PAGE.md")}.write(io.Discard, st.Dir()))
 	page, err := os.ReadFile(filepath.Join(docs, "PAGE.md"))

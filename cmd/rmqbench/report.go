@@ -12,9 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rmq/cmd/rmqbench/internal/outage"
 	"rmq/cmd/rmqbench/internal/performance"
-	"rmq/cmd/rmqbench/internal/resultdir"
 	"rmq/cmd/rmqbench/internal/sweep"
 	"rmq/internal/base/host"
 	"rmq/internal/measure/report"
@@ -149,8 +147,8 @@ type shown struct{ text, md, html, json func(io.Writer) error }
 
 // openRun reads the results of any command as a run, and checks all its files.
 func openRun(dir string) (*report.Renderer, error) {
-	st, err := resultdir.Open(dir)
-	if errors.Is(err, results.ErrNoRun) && resultdir.Has(dir, sweep.TablesFile) {
+	st, err := results.Find(dir)
+	if errors.Is(err, results.ErrNoRun) && results.Has(dir, sweep.TablesFile) {
 		return nil, usage("%s has the tables of scenarios, and no rounds: print them with rmqbench report, or with --md", dir)
 	}
 	if err != nil {
@@ -163,11 +161,11 @@ func openRun(dir string) (*report.Renderer, error) {
 	return r, st.Check(r.Run())
 }
 
-// openReport returns the report of dir: the pages of the command that wrote it, and otherwise those of a run.
+// openReport returns the report of dir: the pages of make report or of a sweep, and otherwise those of a run.
 // Its HTML page will be written to page. That page gets no links if dir is the temporary folder of an archive (packed).
 func openReport(dir, page string, packed, details bool) (*shown, error) {
 	links := report.HTMLOptions{LinkBase: "-"}
-	if !packed && resultdir.Has(dir, results.ManifestFile) {
+	if !packed && results.Has(dir, results.ManifestFile) {
 		links.LinkBase = report.LinkBase(page, dir)
 	}
 	open := sync.OnceValues(func() (*report.Renderer, error) { return openRun(dir) })
@@ -184,28 +182,10 @@ func openReport(dir, page string, packed, details bool) (*shown, error) {
 	json := ofRun((*report.Renderer).JSON)
 
 	switch {
-	case performance.IsReport(dir) && !resultdir.Has(dir, sweep.TablesFile): // a sweep may have a point "topics" too
+	case performance.IsReport(dir) && !results.Has(dir, sweep.TablesFile): // a sweep may have a point "topics" too
 		r, err := performance.Open(dir)
 		return &shown{r.Page, r.Page, html, json}, err
-	case resultdir.Has(dir, outage.File):
-		run, err := outage.Read(dir)
-		if err != nil {
-			return nil, err
-		}
-		return &shown{run.Headlined().Markdown, run.Headlined().Markdown, html, json}, nil
-	case resultdir.Has(dir, results.FailoverFile):
-		f, env, err := results.ReadFailover(dir)
-		if err != nil {
-			return nil, err
-		}
-		r := report.NewFailover(f, env)
-		return &shown{r.Text, r.Markdown, r.HTML, r.JSON}, nil
-	case resultdir.Has(dir, results.ManifestFile): // its report includes the power cuts beside it
-	case resultdir.Has(dir, results.PowerCutFile):
-		cuts, err := results.ReadPowerCuts(dir)
-		r := report.NewPowerCuts(cuts)
-		return &shown{r.Text, r.Markdown, r.HTML, r.JSON}, err
-	case resultdir.Has(dir, sweep.TablesFile):
+	case results.Has(dir, sweep.TablesFile) && !results.Has(dir, results.ManifestFile):
 		tables, err := os.ReadFile(filepath.Join(dir, sweep.TablesFile))
 		return &shown{copyOf(tables), copyOf(tables), html, json}, err
 	}

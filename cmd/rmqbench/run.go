@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"rmq/bench/driver/embedded"
-	"rmq/cmd/rmqbench/internal/hosts"
 	"rmq/internal/base/version"
 	"rmq/internal/bench/driver/grpc"
 	"rmq/internal/bench/driver/null"
@@ -125,6 +124,11 @@ func (f *runFlags) prepare(ctx context.Context) (p harness.Plan, err error) {
 		return p, err
 	}
 	f.wire.Pause = f.pause
+	f.wire.OtherClients = f.otherClients
+	f.wire.JavaClient = f.javaClient
+	if self, err := os.Executable(); err == nil {
+		f.wire.FaultsDir = filepath.Join(filepath.Dir(self), "faults")
+	}
 	if err := f.ownBrokers(ctx, drivers); err != nil {
 		return p, err
 	}
@@ -187,9 +191,8 @@ func runBench(ctx context.Context, f *runFlags, stdout, stderr io.Writer) error 
 	if err != nil {
 		return err
 	}
-	var spread hosts.Options
 	if f.acrossHosts() {
-		if spread, err = f.hostOptions(p.Cells); err != nil {
+		if f.spread, err = f.hostOptions(p.Cells); err != nil {
 			return err
 		}
 	}
@@ -204,14 +207,32 @@ func runBench(ctx context.Context, f *runFlags, stdout, stderr io.Writer) error 
 	if f.dryRun {
 		return f.preview(p, stdout, stderr)
 	}
-	checked, err := f.checked(p)
+	run, err := f.measure(ctx, p, stdout, stderr)
 	if err != nil {
 		return err
+	}
+	if err := cmp.Or(keptPromises(run), keptObjectives(run)); err != nil {
+		return err
+	}
+	if f.strict != nil {
+		return undisturbed(run, f.strict)
+	}
+	if p.Tool != "" {
+		return cmp.Or(noneBroken(run), cameBack(run))
+	}
+	return cmp.Or(noneBroken(run), tookAnything(run))
+}
+
+// measure measures a plan and reports it.
+func (f *runFlags) measure(ctx context.Context, p harness.Plan, stdout, stderr io.Writer) (*results.Run, error) {
+	checked, err := f.checked(p)
+	if err != nil {
+		return nil, err
 	}
 
 	// aloneOnLoopback starts this program anew. Print nothing before it, or it would appear twice.
 	if err := aloneOnLoopback(p.Cells); err != nil {
-		return err
+		return nil, err
 	}
 	f.tellTargets(stderr)
 	printNotes(stderr, checked.Notes)
@@ -220,9 +241,9 @@ func runBench(ctx context.Context, f *runFlags, stdout, stderr io.Writer) error 
 		fmt.Fprintln(stderr, "rmqbench: the limits of the machine are not measured: the probe needs Linux")
 	}
 	if f.acrossHosts() {
-		fleet, err := f.useHosts(ctx, spread, &p)
+		fleet, err := f.useHosts(ctx, f.spread, &p)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		defer func() {
 			if err := fleet.Close(); err != nil {
@@ -233,7 +254,7 @@ func runBench(ctx context.Context, f *runFlags, stdout, stderr io.Writer) error 
 	if f.cpuProfile != "" {
 		stop, err := startProfile(f.cpuProfile)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		defer stop()
 	}
@@ -244,32 +265,26 @@ func runBench(ctx context.Context, f *runFlags, stdout, stderr io.Writer) error 
 	st, err := harness.Run(ctx, p)
 	show.close()
 	if st == nil {
-		return err
+		return nil, err
 	}
 
 	r, unread := report.New(st)
 	if unread != nil {
-		return cmp.Or(err, unread)
+		return nil, cmp.Or(err, unread)
 	}
 	run := r.Run()
 	noRoom := hadRoom(run)
 	switch {
 	case errors.Is(err, errInterrupted) || ctx.Err() != nil:
 		fmt.Fprintf(stderr, "rmqbench: interrupted; what was measured is in %s, marked incomplete\n", st.Dir())
-		return &exitError{exitInterrupted, onlyOthers(errors.Join(err, f.finishReport(st, r, stdout, stderr)))}
+		return nil, &exitError{exitInterrupted, onlyOthers(errors.Join(err, f.finishReport(st, r, stdout, stderr)))}
 	case noRoom != nil:
-		return errors.Join(noRoom, f.finishReport(st, r, stdout, stderr))
+		return nil, errors.Join(noRoom, f.finishReport(st, r, stdout, stderr))
 	case err != nil:
-		return fmt.Errorf("%w (what was measured is in %s, marked incomplete)", err, st.Dir())
+		return nil, fmt.Errorf("%w (what was measured is in %s, marked incomplete)", err, st.Dir())
 	}
 
-	if err := cmp.Or(f.finishReport(st, r, stdout, stderr), keptPromises(run), keptObjectives(run)); err != nil {
-		return err
-	}
-	if f.strict != nil {
-		return undisturbed(run, f.strict)
-	}
-	return cmp.Or(noneBroken(run), tookAnything(run))
+	return run, f.finishReport(st, r, stdout, stderr)
 }
 
 // askTargets reads from running clusters how they flush and replicate. A flag that disagrees is refused, and one that

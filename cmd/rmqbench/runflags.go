@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"rmq/cmd/rmqbench/internal/hosts"
 	"rmq/internal/bench/driver/wire"
 	"rmq/internal/bench/harness"
 	"rmq/internal/measure/factor"
@@ -28,6 +29,7 @@ type runFlags struct {
 	hosts       string
 	loadHosts   string
 	hostTimeout time.Duration
+	spread      hosts.Options // made from them
 
 	out           string
 	cpuProfile    string
@@ -49,6 +51,9 @@ type runFlags struct {
 	decides bool      // the budget ends the rounds, not --reps
 
 	chartOnly bool // the run is for the durability chart, and needs no curves
+
+	otherClients bool // see wire.Driver
+	javaClient   string
 }
 
 func newRunCmd(stdout, stderr io.Writer) *cobra.Command {

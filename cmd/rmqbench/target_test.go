@@ -63,7 +63,7 @@ func TestTargetCluster(t *testing.T) {
 	staging := startMaster(t, nil, "s", "brokerClusterName=Staging")
 	production := startMaster(t, staging, "p", "brokerClusterName=Production", "flushDiskType=SYNC_FLUSH")
 
-	for _, command := range []string{shortRun, shortRun + "--driver=rocketmq --dry-run", "failover"} {
+	for _, command := range []string{shortRun, shortRun + "--driver=rocketmq --dry-run"} {
 		require.Contains(t, onTarget(t, staging, exitUsage, command), "Production, Staging: choose one with --cluster")
 		require.Regexp(t, "^rmqbench: --cluster=x is unknown: .* Production, Staging\n$", onTarget(t, staging, exitUsage, command+" --cluster=x"))
 	}
@@ -97,7 +97,6 @@ func TestTargetRoom(t *testing.T) {
 		full + "--max-bytes=1MiB --reps=20",
 		full + "--driver=rocketmq",
 		full + "--producers=2 --load-hosts=local,local",
-		"failover --repl=none --events=freeze --trials=1 --topics=1 --log=1MiB",
 	} {
 		c := startMaster(t, nil, "a", "fileReservedSize=4M")
 		require.Regexp(t, "^rmqbench: the run writes .* has room for .*fileReservedSize", onTarget(t, c, exitUsage, shortRun+"--reps=100"))

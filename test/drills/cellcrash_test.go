@@ -176,7 +176,7 @@ func (n *node) signal(t *trial, s syscall.Signal) {
 // F05
 func freezeLeader(x *trial) {
 	x.up()
-	x.event(results.FailFreeze, 1500*time.Millisecond+time.Duration(x.rnd.Int64N(int64(2500*time.Millisecond))))
+	x.event(results.FaultFreeze, 1500*time.Millisecond+time.Duration(x.rnd.Int64N(int64(2500*time.Millisecond))))
 	x.settle()
 }
 

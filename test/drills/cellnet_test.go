@@ -41,7 +41,7 @@ func (x *trial) cutOff(leader *node, s cluster.LinkState) {
 // F41
 func (x *trial) isolateLeader() {
 	x.Helper()
-	leader := x.event(results.FailPartition, 3*time.Second) // how long there are two who may think they lead
+	leader := x.event(results.FaultPartition, 3*time.Second) // how long there are two who may think they lead
 	x.rules(leader)
 	x.caughtUpUnderLoad(leader)
 }

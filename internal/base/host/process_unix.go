@@ -31,8 +31,5 @@ func Exists(pid int) bool {
 // OwnGroup returns the attributes of a child that Ctrl-C does not reach.
 func OwnGroup() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setpgid: true} }
 
-// OwnSession returns the attributes of a child that outlives the terminal.
-func OwnSession() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
-
 // Exec replaces this process by program. It returns only if that fails.
 func Exec(program string, args, env []string) error { return syscall.Exec(program, args, env) }

@@ -28,7 +28,7 @@
 // watch fetches events and profiles from the nodes, events keeps the former, and causes explains the slowest messages.
 // source yields the messages of a worker, and shaped has what mixed sizes, ramps, bursts and traces add.
 // fault ends a load with a kill, a freeze, a lost machine or a power cut, on a drive of power, and loss audits what is left.
-// stream runs a worker for a client of package failover, whose load lasts across many faults.
+// prober times the outage of a fault for each client.
 // speed bounds the search for the highest speed of a trace.
 // neighbour adds a modest producer beside the load.
 // guest replaces worker where a log makes the load in its own process, and kill audits such a log after a kill.

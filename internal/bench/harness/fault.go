@@ -5,24 +5,24 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"runtime"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
 	"rmq/internal/base/host"
 	"rmq/internal/base/run"
 	"rmq/internal/base/vfs"
+	"rmq/internal/measure/factor"
 	"rmq/internal/measure/nextack"
 	"rmq/internal/measure/results"
 )
 
 const (
 	faultTimeout = 3 * time.Minute // the default of Workload.Timeout
-	freezeFor    = 5 * time.Second
 	probeEvery   = 10 * time.Millisecond
 	lastChance   = 10 * time.Second // for the other nodes to serve, after one could not be recovered
 )
@@ -36,17 +36,25 @@ type Victim struct {
 	Aim func(ctx context.Context) ([]Process, error)
 	// Lose ends them as the loss of their machine would, without a reset or a further byte. nil: it cannot.
 	Lose func() error
+	// Inject begins a fault that is no signal, see [factor.Fault].Injected, and returns when it began. nil: it cannot.
+	Inject func(ctx context.Context) (time.Time, error)
 	// Recover acts as an operator does once they have ended: it starts them again, promotes a slave, or does nothing.
 	// It must not use the store of a lost machine.
 	Recover func(ctx context.Context) error
-	// Probe sends one message through the system's own client, and calls done with the outcome. Calls come one at a time.
-	// nil: Recover returns with the first acknowledgement.
-	Probe func(ctx context.Context, done func(error))
+	// Probe sends through the system's own client. nil: Recover returns with the first acknowledgement.
+	Probe Probe
+	// Clients are further kinds of clients, by name, whose outages are timed side by side.
+	Clients map[string]Probe
+	// Term returns the newest term of a system that elects, else nil. It may be nil.
+	Term func(ctx context.Context) *int64
 	// Read hands the queues of the nodes that serve now to the auditor, without the probes. It may be called again.
 	Read func(ctx context.Context, a *Auditor) error
 	// Rest is the time for which missing messages may still turn up: some groups serve before they have applied their log.
 	Rest time.Duration
 }
+
+// Probe sends one message, and calls done with the outcome. Calls come one at a time.
+type Probe func(ctx context.Context, done func(error))
 
 // Process is a process of a server.
 type Process interface {
@@ -75,14 +83,26 @@ func (w *Workload) validateFault(complain func(format string, args ...any)) {
 	}
 }
 
+// faultTime returns for how long the fault lasts; 0 if it takes a moment, or stays.
+func (w *Workload) faultTime() time.Duration {
+	return cmp.Or(w.Cell.Duration(factor.FaultTime), factor.FaultNamed(w.Cell.Fault()).Lasts)
+}
+
+// afterFault returns for how long the load may go on after the outage of a fault.
+func (w *Workload) afterFault() time.Duration {
+	return w.faultTime() + w.Cell.Duration(factor.After)
+}
+
 // faultRun is the fault of a part.
 //
 //	warm-up ── measure ── counters ── strike ── outage ── probes acknowledged ── audit
-//	└─────────────── load ─────────────────┘
+//	└─────────────── load ─────────────────┴┄┄┄┄┄┄┄┄┄┄ with factor.After ┄┄┄┄┄┄┄┘
 type faultRun struct {
 	*partRun
 	Victim
+	kind    factor.Fault
 	result  results.Fault
+	probers []*prober // the system's own client first; none without Probe
 	timeout time.Duration
 	after   time.Duration // the planned length of the measured phase
 	struck  int64         // on the part's clock
@@ -105,6 +125,7 @@ func (p *partRun) arm(ctx context.Context) (err error) {
 	early := spread/4 + time.Duration(rand.New(rand.NewPCG(p.seed, 0)).Int64N(int64(spread)+1))
 	f := &faultRun{
 		partRun: p,
+		kind:    factor.FaultNamed(kind),
 		result:  results.Fault{Kind: kind},
 		timeout: cmp.Or(p.wl.Timeout, faultTimeout),
 		after:   p.wl.Duration - early,
@@ -124,15 +145,23 @@ func (p *partRun) arm(ctx context.Context) (err error) {
 	if f.Victim, err = p.can.Fault(ctx); err != nil {
 		return err
 	}
-	if kind == results.FaultMachine && f.Lose == nil {
+	if kind == results.FaultMachine && f.Lose == nil || f.kind.Injected && f.Inject == nil {
 		return unsupported
 	}
 	if f.Probe != nil {
-		// The client of an application has its routes before the fault.
-		ctx, cancel := context.WithTimeout(ctx, faultTimeout)
-		defer cancel()
-		if _, err := f.probe(ctx, f.clock.now(), 0); err != nil {
-			return fmt.Errorf("nothing was acknowledged before the fault: %w", err)
+		f.probers = []*prober{{send: f.Probe}}
+		for _, name := range slices.Sorted(maps.Keys(f.Clients)) {
+			f.probers = append(f.probers, &prober{name: name, send: f.Clients[name]})
+		}
+	}
+
+	// The client of an application has its routes before the fault.
+	ctx, cancel := context.WithTimeout(ctx, faultTimeout)
+	defer cancel()
+	f.probeAll(ctx, f.clock.now(), 0)
+	for _, p := range f.probers {
+		if p.err != nil {
+			return fmt.Errorf("nothing was acknowledged before the fault: %w", p.err)
 		}
 	}
 	return f.syncDrive()
@@ -160,6 +189,7 @@ func (f *faultRun) underLoad(ctx context.Context, session Session, stopSampling 
 	if err := f.awaitMoment(load.Context()); err != nil {
 		return err
 	}
+	term := f.baseline(ctx)
 	_ = stopSampling() // the caller gets its error too
 	f.fetchEvents(ctx)
 	processes, err := f.Aim(ctx)
@@ -173,17 +203,52 @@ func (f *faultRun) underLoad(ctx context.Context, session Session, stopSampling 
 	f.snapshot(session)
 	defer f.phase(phaseFault)("")
 	f.struck = f.clock.now()
-	err = f.strike(processes)
-	f.win.t1.Store(end)
-	f.win.signal()
-	load.Cancel()
-	return errors.Join(err, f.outage(ctx, processes))
+	endLoad := sync.OnceFunc(func() {
+		f.win.t1.Store(end)
+		f.win.signal()
+		load.Cancel()
+	})
+	defer endLoad()
+	err = f.strike(ctx, processes)
+	more := f.wl.Cell.Duration(factor.After)
+	if more == 0 && !f.kind.Sick {
+		endLoad()
+	}
+	err = errors.Join(err, f.outage(ctx, processes))
+	if term != nil {
+		if now := f.Term(ctx); now != nil {
+			f.result.Elections = new(*now - *term)
+		}
+	}
+	if f.result.Why == "" && !f.kind.Sick {
+		run.Sleep(ctx, more, nil)
+	}
+	return err
+}
+
+// baseline measures the usual latency before the fault of a sick leader, and returns the term that it will begin in.
+func (f *faultRun) baseline(ctx context.Context) (term *int64) {
+	if !f.kind.Sick {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, f.timeout)
+	defer cancel()
+	f.probeAll(ctx, f.clock.now(), nextack.Baseline)
+	if f.Term == nil {
+		return nil
+	}
+	return f.Term(ctx)
 }
 
 // strike begins the fault.
-func (f *faultRun) strike(processes []Process) (err error) {
+func (f *faultRun) strike(ctx context.Context, processes []Process) (err error) {
 	if f.result.Kind == results.FaultMachine {
 		return f.Lose()
+	}
+	if f.kind.Injected {
+		began, err := f.Inject(ctx)
+		f.struck = f.clock.now() - int64(time.Since(began))
+		return err
 	}
 	for _, p := range processes {
 		if f.result.Kind == results.FaultFreeze {
@@ -228,7 +293,7 @@ func (f *faultRun) outage(ctx context.Context, processes []Process) (err error) 
 		thaw := run.New(ctx, "bench/thaw")
 		for _, p := range processes {
 			thaw.Go("thaw", func(ctx context.Context) error {
-				run.Sleep(ctx, freezeFor, nil)
+				run.Sleep(ctx, f.wl.faultTime(), nil)
 				return p.Signal(host.SIGCONT)
 			})
 		}
@@ -268,7 +333,7 @@ func (f *faultRun) salvage(ctx context.Context) {
 
 // comeBack records the outage that began at from, or why it did not end. operator runs meanwhile.
 func (f *faultRun) comeBack(ctx context.Context, from int64, operator func(context.Context) error) {
-	ctx, cancel := context.WithTimeout(ctx, f.timeout)
+	ctx, cancel := context.WithTimeout(ctx, f.timeout+f.wl.faultTime())
 	defer cancel()
 	var outage int64
 	var err error
@@ -286,11 +351,7 @@ func (f *faultRun) comeBack(ctx context.Context, from int64, operator func(conte
 			}
 			return nil
 		})
-		var sends []nextack.Send
-		sends, err = f.probe(ctx, from, nextack.Onset)
-		if outage = nextack.After(sends, f.clock.now()-from, 0); outage != nextack.Never {
-			err = nil // even if ctx has ended within the onset
-		}
+		outage, err = f.timeClients(ctx, from)
 		g.Cancel()
 		_ = g.Wait() // it returns nil
 		if err != nil {
@@ -306,46 +367,4 @@ func (f *faultRun) comeBack(ctx context.Context, from int64, operator func(conte
 	default:
 		f.result.Why = "it did not come back: " + oneLine(err)
 	}
-}
-
-// probe sends probes until one is acknowledged that was sent at least onset after from, and returns them all. When ctx ends
-// first, it also returns the last failure.
-func (f *faultRun) probe(ctx context.Context, from int64, onset time.Duration) ([]nextack.Send, error) {
-	var mu sync.Mutex // guards sends and failure
-	var sends []nextack.Send
-	var final atomic.Bool
-	failure := errors.New("no response")
-	now := func() int64 { return f.clock.now() - from }
-
-	// The first probe is due at the fault, although it waits until the processes have ended.
-	for due := int64(0); !final.Load() && ctx.Err() == nil; due = now() {
-		sent := now()
-		mu.Lock()
-		i := len(sends)
-		sends = append(sends, nextack.Send{Due: due, Sent: sent, Done: nextack.Never})
-		mu.Unlock()
-
-		f.Probe(ctx, func(err error) {
-			mu.Lock()
-			defer mu.Unlock()
-			sends[i].Done = now()
-			sends[i].Failed = err != nil
-			switch {
-			case err == nil && sent >= int64(onset):
-				final.Store(true)
-			case err != nil && ctx.Err() == nil:
-				failure = err
-			}
-		})
-		// A schedule would catch up after a blocked send. That burst would slow a group down just when it recovers.
-		run.Sleep(ctx, probeEvery, nil)
-	}
-
-	mu.Lock()
-	defer mu.Unlock()
-	// Late responses still write to sends.
-	if final.Load() {
-		return slices.Clone(sends), nil
-	}
-	return slices.Clone(sends), failure
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/measure/factor"
 	"rmq/internal/measure/results"
 	"rmq/internal/measure/traffic"
 	"rmq/message"
@@ -69,7 +70,7 @@ func (m *mortal) respond(o *Op) {
 		m.bodies = append(m.bodies, m.inFlight[o])
 		m.acked = append(m.acked, time.Now())
 	case m.acksLate:
-		time.AfterFunc(freezeFor, o.Complete)
+		time.AfterFunc(factor.FaultNamed(results.FaultFreeze).Lasts, o.Complete)
 		return
 	default:
 		o.Err = errors.New("connection reset")
@@ -162,8 +163,9 @@ func TestOutageOutlastsEarlyAcks(t *testing.T) {
 func TestProbeBeforeTheFault(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &faultRun{partRun: &partRun{clock: &clock{origin: time.Now()}}}
+		p := &prober{}
 		first := true
-		f.Probe = func(_ context.Context, done func(error)) {
+		p.send = func(_ context.Context, done func(error)) {
 			if first {
 				time.AfterFunc(probeEvery*3/2, func() { done(nil) })
 			} else {
@@ -171,9 +173,9 @@ func TestProbeBeforeTheFault(t *testing.T) {
 			}
 			first = false
 		}
-		sends, err := f.probe(t.Context(), 0, 0)
-		require.NoError(t, err)
-		require.Len(t, sends, 2)
+		p.run(t.Context(), f.clock.now, 0)
+		require.NoError(t, p.err)
+		require.Len(t, p.sends, 2)
 	})
 }
 

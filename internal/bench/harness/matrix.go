@@ -48,6 +48,7 @@ type Plan struct {
 	Resume bool
 
 	RunID, Label, Version string
+	Tool                  string // "": rmqbench
 	Command               []string
 	Config                map[string]string // effective settings, for the manifest
 	Notes                 []string
@@ -220,7 +221,7 @@ func (p *Plan) manifest() *results.Manifest {
 	m := &results.Manifest{
 		RunID:    p.RunID,
 		Label:    p.Label,
-		Tool:     "rmqbench",
+		Tool:     cmp.Or(p.Tool, "rmqbench"),
 		Version:  p.Version,
 		Command:  p.Command,
 		Started:  time.Now(),

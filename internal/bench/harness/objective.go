@@ -131,7 +131,9 @@ func (w *Workload) shortened() Workload {
 }
 
 // partTime estimates the time of one part.
-func (w *Workload) partTime() time.Duration { return w.Duration + w.Warmup + w.Settle + partOverhead }
+func (w *Workload) partTime() time.Duration {
+	return w.Duration + w.Warmup + w.Settle + w.afterFault() + partOverhead
+}
 
 // searchTime estimates the time of the tries in one round.
 func (w *Workload) searchTime() time.Duration {

@@ -442,7 +442,7 @@ func (p *partRun) schedule() {
 	base := p.clock.now() + int64(10*time.Millisecond)
 	length := w.Duration
 	if p.fault != nil {
-		length += faultTimeout // the fault ends the load, even if it comes late
+		length += faultTimeout + w.afterFault() // the fault ends the load, even if it comes late
 	}
 	p.win = newWindow(base+int64(w.Warmup), int64(length))
 	p.win.uneven = p.part == results.PartOpen && w.outline().Uneven()

@@ -264,7 +264,7 @@ func (w *Workload) NeedBytes() int64 {
 			data = min(data, fixed, masters*(retain+seg)+w.fixedBytes(retentionLagS))
 		}
 	}
-	data += w.backlogMessages() * w.recordBytes()
+	data += w.backlogMessages()*w.recordBytes() + w.Cell.Bytes(factor.Prefill)
 	data += int64(w.Cell.NeighbourPerS()*loadS) * (neighbourBytes + recordOverhead)
 	if w.EveryTopic || Lite(w.Cell) {
 		data += int64(w.Cell.Topics) * (ledger.HeaderBytes + recordOverhead)

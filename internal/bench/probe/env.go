@@ -119,9 +119,6 @@ var sysctls = []string{
 	"net.core.somaxconn",
 }
 
-// Sysctl returns the settings of the kernel that env.json records.
-func Sysctl() map[string]string { return hostFiles{root: "/"}.host().Sysctl }
-
 // host describes the CPUs, the memory and the kernel.
 func (h hostFiles) host() results.Host {
 	r := results.Host{

@@ -2,7 +2,6 @@
 // freezes, cuts off and kills them, and that looks for free ports.
 //
 //	process.go  one child process: start, signals, end, what it printed
-//	adopted.go  a process that is not our child, such as a node of an external cluster
 //	ports.go    free ports on loopback addresses
 //	link.go     a TCP proxy that cuts, delays or silences a connection between two nodes
 //	disk.go     slow and failing disks

@@ -6,16 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/lab/fault"
-	"rmq/internal/measure/results"
 	"rmq/replication/modes"
 )
-
-// Proves that every event of rmqbench failover is a row.
-func TestEvents(t *testing.T) {
-	for _, name := range results.FailoverEvents() {
-		require.NotNil(t, fault.Event(name), name)
-	}
-}
 
 // Proves that each mode of the registry has its own columns, with a guarantee in every row.
 func TestEveryMode(t *testing.T) {

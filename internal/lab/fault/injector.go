@@ -25,7 +25,7 @@ const (
 	AllSyncDelay = 900 * time.Millisecond
 )
 
-// Injector injects events of [results.FailoverEvents] into a cluster, one after the other. For one goroutine.
+// Injector injects events, such as [results.FaultStop], into a cluster, one after the other. For one goroutine.
 type Injector struct {
 	*cluster.Cluster
 	Freeze time.Duration // how long a node is frozen
@@ -51,41 +51,41 @@ func (x *Injector) Strike(ctx context.Context, event string) (began time.Time, e
 
 	began = time.Now()
 	switch event {
-	case results.FailKill:
+	case results.FaultKill:
 		err = n.Signal(syscall.SIGKILL)
 		x.later.Go("after", func(ctx context.Context) error { return x.Replace(ctx, n) })
-	case results.FailStop:
+	case results.FaultStop:
 		err = n.Signal(syscall.SIGTERM)
 		x.later.Go("after", func(ctx context.Context) error { return x.Replace(ctx, n) })
-	case results.FailFreeze:
+	case results.FaultFreeze:
 		err = n.Signal(host.SIGSTOP)
 		x.later.Go("thaw", func(ctx context.Context) error {
 			return errors.Join(cluster.Pause(ctx, x.Freeze), n.Signal(host.SIGCONT))
 		})
-	case results.FailHandover:
+	case results.FaultHandover:
 		x.later.Go("handover", func(ctx context.Context) error {
 			if !x.Spec.Mode().FailsOver() {
 				return x.Promote(ctx, n)
 			}
 			return x.admin(ctx, "transferLeader", "-n", x.NameServer, "-b", n.Addr)
 		})
-	case results.FailPartition:
+	case results.FaultPartition:
 		for _, l := range x.Links(n.ID) {
 			l.Cut(true)
 		}
-	case results.FailSlow:
+	case results.FaultSlow:
 		for _, l := range x.Links(x.other(n).ID) {
 			l.Delay(x.Delay)
 		}
-	case results.FailMTU:
+	case results.FaultMTU:
 		for _, l := range x.Links(n.ID) {
 			if l.From == n.ID {
 				l.LimitMTU(MTUBytes)
 			}
 		}
-	case results.FailSlowLeaderDisk:
+	case results.FaultSlowLeaderDisk:
 		err = n.DelaySyncs(LeaderSyncDelay)
-	case results.FailSlowAllDisks:
+	case results.FaultSlowAllDisks:
 		for _, n := range x.Nodes {
 			err = errors.Join(err, n.DelaySyncs(AllSyncDelay))
 		}
@@ -101,23 +101,23 @@ func (x *Injector) Heal(ctx context.Context) error {
 		return err
 	}
 	switch x.event {
-	case results.FailKill, results.FailStop:
+	case results.FaultKill, results.FaultStop:
 		if !x.Struck.Running() {
 			return x.Struck.Launch(ctx)
 		}
-	case results.FailPartition:
+	case results.FaultPartition:
 		for _, l := range x.Links("") {
 			l.Cut(false)
 		}
-	case results.FailSlow:
+	case results.FaultSlow:
 		for _, l := range x.Links("") {
 			l.Delay(0)
 		}
-	case results.FailMTU:
+	case results.FaultMTU:
 		for _, l := range x.Links("") {
 			l.LimitMTU(0)
 		}
-	case results.FailSlowLeaderDisk, results.FailSlowAllDisks:
+	case results.FaultSlowLeaderDisk, results.FaultSlowAllDisks:
 		for _, n := range x.Nodes {
 			if err := n.SetDiskRules(); err != nil {
 				return err

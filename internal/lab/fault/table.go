@@ -46,20 +46,6 @@ type Play struct {
 	NameServers int    // 0: one
 	Short       string // the modes in which CI plays it
 	Scale       string // how long the fault lasts
-
-	// Events are the events of rmqbench failover that are this fault. If they promote a slave as well,
-	// [results.Failover.MayLose] applies.
-	Events []string
-}
-
-// Event finds the row of an event of rmqbench failover, nil if there is none.
-func Event(name string) *Spec {
-	for i := range Matrix {
-		if slices.Contains(Matrix[i].Play.Events, name) {
-			return &Matrix[i]
-		}
-	}
-	return nil
 }
 
 // Mode is the column of a replication mode and a flush (async, sync).
@@ -106,7 +92,7 @@ var Matrix = []Spec{
 		Fault:    "kill -9 of the master or leader, restart",
 		Promises: noLoss(),
 		Also:     "the restart, with a few MB of log, takes less than 10 s",
-		Play:     Play{Short: "nS sA rS", Events: []string{"kill", "stop"}},
+		Play:     Play{Short: "nS sA rS"},
 	},
 	{
 		ID:       "F02",
@@ -133,7 +119,7 @@ var Matrix = []Spec{
 		Fault:    "the master or leader is stopped by SIGSTOP and resumes later",
 		Promises: noLoss(),
 		Also:     "r, f: sends resume within 15 s, while the leader is frozen",
-		Play:     Play{Scale: "frozen for 1.5 to 4 s", Events: []string{"freeze"}},
+		Play:     Play{Scale: "frozen for 1.5 to 4 s"},
 	},
 	{
 		ID:       "F06",
@@ -195,7 +181,7 @@ var Matrix = []Spec{
 		Fault:    "each sync stalls for 0.2 to 1 s",
 		Promises: noLoss(),
 		Also:     "memory grows by less than 128 MiB",
-		Play:     Play{Faults: true, Scale: "the disk is slow for 3 s", Events: []string{"slow-leader-disk", "slow-all-disks"}},
+		Play:     Play{Faults: true, Scale: "the disk is slow for 3 s"},
 	},
 	{
 		ID:       "F26",
@@ -233,14 +219,14 @@ var Matrix = []Spec{
 		Fault:    "the leader is isolated",
 		Promises: []Promise{NoCell, NoCell, NoCell, NoCell, NoCell, NoCell, NoLoss, NoLoss, NoLoss, NoLoss},
 		Also:     "sends resume within 15 s, while the leader is isolated; it catches up afterwards",
-		Play:     Play{Links: true, Scale: "isolated for 3 s", Events: []string{"partition"}},
+		Play:     Play{Links: true, Scale: "isolated for 3 s"},
 	},
 	{
 		ID:       "F42",
 		Fault:    "bridge and one-way cuts",
 		Promises: []Promise{NoCell, NoCell, NoCell, NoCell, NoCell, NoCell, NoLoss, NoLoss, NoLoss, NoLoss},
 		Also:     "sends resume within 20 s, during each cut and after it",
-		Play:     Play{Links: true, Scale: "each cut lasts until 1 s after sends resume", Events: []string{"mtu"}},
+		Play:     Play{Links: true, Scale: "each cut lasts until 1 s after sends resume"},
 	},
 	{
 		ID:       "F43",
@@ -253,7 +239,7 @@ var Matrix = []Spec{
 		ID:       "F44",
 		Fault:    "delay of 2, 20 and 200 ms, and a cap of 1 Mbit/s",
 		Promises: noLossIfReplicated(),
-		Play:     Play{Links: true, Scale: "each delay and the cap last 2 s", Events: []string{"slow"}},
+		Play:     Play{Links: true, Scale: "each delay and the cap last 2 s"},
 	},
 	{
 		ID:       "F45",
@@ -280,7 +266,7 @@ var Matrix = []Spec{
 		Fault:    "rolling restart, then a transfer of leadership or a switch-over",
 		Promises: noLossIfReplicated(),
 		Also:     "exit code 0; a, s: the promotion needs no --accept-loss",
-		Play:     Play{Short: "sS rS", Events: []string{"handover"}},
+		Play:     Play{Short: "sS rS"},
 	},
 }
 

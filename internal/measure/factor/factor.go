@@ -2,7 +2,7 @@
 //
 // Files: table has the entries, levels and objective their parsers and labels, drivers the targets that they need, keys the factors
 // that set broker keys, and matrix the combinations of their levels. systems has a row for each driver, and loads for each named load.
-// shapes has the levels that shape a load.
+// shapes has the levels that shape a load, and faults a row for each fault.
 package factor
 
 import (

@@ -120,6 +120,11 @@ func sizeFrom(low int64) parser {
 	}
 }
 
+func anyDuration(text string) (string, error) {
+	d, err := Duration(text)
+	return d.String(), err
+}
+
 func delay(text string) (string, error) {
 	d, err := Duration(text)
 	if d > time.Second {

@@ -202,10 +202,7 @@ var Table = []*Factor{
 	{
 		Name: "linger", Group: Systems, Help: "linger `times` of " + strings.Join(Lingers.Drivers(), ", ") + " and exec, instead of a search",
 		Default: "0s,5ms", Neutral: "0s", Blank: true, BesideLoad: true,
-		parse: func(text string) (string, error) {
-			d, err := Duration(text)
-			return d.String(), err
-		},
+		parse:   anyDuration,
 		Ignores: func(driver string) bool { return IsOther(driver) && !takesLinger(driver) },
 		applies: func(c Levels, given Given) bool {
 			// A synchronous producer has nothing to send together: it would only be late.
@@ -227,8 +224,8 @@ var Table = []*Factor{
 		apply: applyObjective, BesideLoad: true,
 	},
 	{
-		Name: "fault", Group: Storage, Help: "`faults` that end the load, to measure loss and outage: none, kill, freeze, powercut, machine",
-		Default: "none", Neutral: "none", parse: oneOf("none", "kill", "freeze", "powercut", "machine"), label: faultLabel,
+		Name: "fault", Group: Storage, Help: "`faults` that end the load, to measure loss and outage: " + strings.Join(faultNames(), ", "),
+		Default: "none", Neutral: "none", parse: oneOf(faultNames()...), label: faultLabel,
 		Needs: ownServers, Local: true, BesideLoad: true,
 	},
 	{
@@ -257,6 +254,22 @@ var Table = []*Factor{
 	{Name: "tags", flag: "with-tags", Group: Producers, Help: "give each message a tag", Switch: "yes", Ignores: lacksProperties},
 	{Name: "message_keys", flag: "with-keys", Group: Producers, Help: "give each message a key", Switch: "yes", Ignores: lacksProperties},
 	{Name: "cache", flag: "drop-cache", Group: Consumers, Help: "read the backlog from the disk, not the page cache", Switch: "dropped"},
+	{
+		Name: FaultTime, Group: Storage, Help: "`times` of a fault that lasts (default 5s for freeze, 3s for slow, 40s for a degraded leader)",
+		Neutral: "0s", Blank: true, parse: anyDuration, label: words("for %s"), BesideLoad: true,
+		applies: func(c Levels, _ Given) bool { return FaultNamed(c["fault"]).Lasts > 0 },
+		nowhere: "needs a fault that lasts: add one such as --fault=freeze",
+	},
+	{
+		Name: After, Group: Storage, Help: "`times` of load after the outage of a fault; with 0 the load ends at the fault",
+		Neutral: "0s", Blank: true, parse: anyDuration, label: words("%s of load after the outage"), Needs: ownBrokers, BesideLoad: true,
+		applies: hasFault, nowhere: needsFault,
+	},
+	{
+		Name: Prefill, Group: Storage, Help: "`sizes` of the log before the load of a fault",
+		Neutral: "0B", Blank: true, parse: sizeFrom(0), label: words("%s of log"), Needs: ownBrokers, BesideLoad: true,
+		applies: hasFault, nowhere: needsFault,
+	},
 }
 
 func applyPayload(c Levels, path string, given Given) {
@@ -265,13 +278,6 @@ func applyPayload(c Levels, path string, given Given) {
 	if st, err := os.Stat(path); err == nil && !given("size") { // the plan rejects a file that cannot be read
 		c["size"] = FormatSize(st.Size())
 	}
-}
-
-func faultLabel(level string) string {
-	labels := map[string]string{
-		"none": "no fault", "kill": "leader killed", "freeze": "leader frozen", "powercut": "power cut", "machine": "machine lost",
-	}
-	return cmp.Or(labels[level], level)
 }
 
 const noReplicas = "is between replicas: use --repl=async, sync or raft"

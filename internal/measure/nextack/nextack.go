@@ -31,22 +31,19 @@ const (
 	Never = math.MaxInt64
 )
 
-// Send is one message of a client, with the fields of results.FailoverSample. That package imports this one.
-type Send = struct {
-	Due, Sent, Done int64
-	Failed, Unknown bool
+// Send is one message of a client, with its times in ns since the fault.
+type Send struct {
+	Due, Sent int64
+	Done      int64 // when it got its response, or Never
+	Failed    bool
 }
 
 // After returns the end of the outage in ns since the fault, or Never if it lasted until the observation ended.
 //
 // A silence is put down to the fault if it is longer than late, or than any in the baseline. Without such a silence,
 // the outage ends with the first acknowledgement of a message that was sent after the fault.
-func After[S ~Send](samples []S, until, late int64) int64 {
-	sends := make([]Send, len(samples))
-	for i, s := range samples {
-		sends[i] = Send(s)
-	}
-
+func After(sends []Send, until, late int64) int64 {
+	sends = slices.Clone(sends)
 	var longest silence
 	usual := int64(Never)
 	for _, s := range silences(sends, until) {

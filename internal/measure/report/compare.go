@@ -301,9 +301,6 @@ func metricTitle(m results.Metric) string {
 // ratioColumns fills a row from A to the verdict, and adds the line that replaces it on a narrow terminal.
 func ratioColumns(row *page.Row, name string, x *results.CellComparison) {
 	value := x.Metric.Format
-	if x.Metric.Unit == "us" {
-		value = timeText
-	}
 
 	side := func(v float64) string {
 		if v == 0 && x.Ratio.Means == "" {

@@ -29,7 +29,7 @@
 //	contenders ranking            which modes and systems are compared, by which figure, and what a win needs
 //	sentences figures groups      its words and numbers; grouping in the order of the matrix
 //	tables cellpage               its details; the part of each cell
-//	compare failover* powercut    the pages of other commands
+//	compare faults powercut       the pages of other commands
 //	publish summary picture       the comparison of systems for the documentation
 //	matrix overview               a run of rmq alone for it; rmq against all rivals
 //	section                       generated sections of a page

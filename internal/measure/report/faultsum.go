@@ -1,8 +1,12 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
+	"math"
+	"slices"
 
+	"rmq/internal/measure/nextack"
 	"rmq/internal/measure/results"
 )
 
@@ -13,7 +17,12 @@ type faultSum struct {
 	outagesUS     []float64 // of the trials after which the system came back
 	mayLose       bool      // the durability class allows a loss in this fault
 	untimed       bool      // the outage lasts until an operator acts
+	byRank        bool      // the median is a trial, as failover.json was published
 	whys          []string
+	class         results.Class
+	latencies     []*nextack.Latency // under a sick leader
+	elections     []float64
+	clients       map[string]*faultSum // the further kinds of clients
 }
 
 // sumFaults includes broken rounds, since a loss breaks them. v may be nil.
@@ -22,9 +31,11 @@ func sumFaults(v *cellView) (sum faultSum) {
 		return sum
 	}
 	sum.untimed = v.Cell.Fault() == results.FaultMachine && v.Cell.NeedsOperator()
+	sum.byRank = v.Cell.Extra[results.FactorClient] != ""
 	for _, part := range v.Runs.Measurements {
 		if part.Fault != nil {
 			sum.add(part.Fault)
+			sum.class = part.Class
 			sum.mayLose = sum.mayLose || !results.RulesOutLoss(v.Cell, part.Class)
 		}
 	}
@@ -33,6 +44,7 @@ func sumFaults(v *cellView) (sum faultSum) {
 
 func (s *faultSum) add(t *results.Fault) {
 	s.trials++
+	s.Kind = t.Kind
 	s.Acked += t.Acked
 	s.Lost += t.Lost
 	s.Unread += t.Unread
@@ -42,6 +54,19 @@ func (s *faultSum) add(t *results.Fault) {
 	s.whys = appendNew(s.whys, t.Why)
 	if t.OutageS != nil {
 		s.outagesUS = append(s.outagesUS, *t.OutageS*1e6)
+	}
+	if t.Latency != nil {
+		s.latencies = append(s.latencies, t.Latency)
+	}
+	if t.Elections != nil {
+		s.elections = append(s.elections, float64(*t.Elections))
+	}
+	for _, c := range t.Clients {
+		if s.clients == nil {
+			s.clients = map[string]*faultSum{}
+		}
+		s.clients[c.Client] = cmp.Or(s.clients[c.Client], &faultSum{})
+		s.clients[c.Client].add(&results.Fault{OutageS: c.OutageS, Latency: c.Latency})
 	}
 }
 
@@ -78,7 +103,14 @@ func (s *faultSum) outageText() string {
 	case !s.allBack():
 		return fmt.Sprintf("%d of %d back", len(s.outagesUS), s.trials)
 	}
-	return results.FormatUS(results.Median(s.outagesUS))
+	return results.FormatUS(s.medianUS())
+}
+
+func (s *faultSum) medianUS() float64 {
+	if s.byRank {
+		return slices.Sorted(slices.Values(s.outagesUS))[(len(s.outagesUS)-1)/2]
+	}
+	return results.Median(s.outagesUS)
 }
 
 // luck returns a mark for trials that have lost nothing although they might have.
@@ -87,4 +119,29 @@ func (s *faultSum) luck() string {
 		return "*"
 	}
 	return ""
+}
+
+// guarantee returns in a word whether the durability class was kept, or "–" if it guarantees nothing in this fault.
+func (s *faultSum) guarantee() string {
+	switch {
+	case s.Corrupted > 0 || !s.mayLose && s.Lost > 0:
+		return "BROKEN"
+	case s.mayLose:
+		return "–"
+	case s.Unread > 0 || len(s.whys) > 0:
+		return "not shown"
+	}
+	return "kept"
+}
+
+// latencyText returns the median of one figure of a sick leader. Trials in which the moment never came count as the longest.
+func (s *faultSum) latencyText(of func(*nextack.Latency) *float64) string {
+	var us []float64
+	for _, l := range s.latencies {
+		us = append(us, *cmp.Or(of(l), new(math.Inf(1)))*1e6)
+	}
+	if median := results.Median(us); median < math.Inf(1) {
+		return results.FormatUS(median)
+	}
+	return "never"
 }

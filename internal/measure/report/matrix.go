@@ -11,13 +11,16 @@ import (
 	"rmq/replication/modes"
 )
 
-// ComparesSystems reports whether the run has other systems than rmq.
-func (r *Renderer) ComparesSystems() bool { return r.comparesSystems() }
+// ComparesSystems reports whether the run compares the speed of other systems with rmq.
+func (r *Renderer) ComparesSystems() bool { return r.comparesSystems() && !r.onlyFaults() }
 
 // PublishMatrix writes a run of rmq alone as a section of a page: throughput by setting, with a column for each link delay.
 func (r *Renderer) PublishMatrix(w io.Writer) error {
 	if err := r.finished(); err != nil {
 		return err
+	}
+	if r.onlyFaults() {
+		return page.ForMarkdown.Write(w, page.Titled("", r.faultsPage("", faultsLead), r.opening(), r.again()))
 	}
 	if d := r.durability(); d != nil {
 		table := d.block(page.ForMarkdown)
@@ -36,7 +39,7 @@ func (r *Renderer) PublishMatrix(w io.Writer) error {
 func (r *Renderer) again() (all page.Commands) {
 	commands := [][]string{r.run.Manifest.Command}
 	if r.cuts != nil {
-		commands = append(append(commands, r.cuts.Command), r.cuts.Added...)
+		commands = append(commands, r.cuts.run.Manifest.Command)
 	}
 	for _, args := range commands {
 		all = append(all, page.Command{Line: strings.Join(args, " ")})

@@ -148,7 +148,7 @@ func (r *Renderer) finished() error {
 	switch {
 	case !r.run.Manifest.Complete:
 		return fmt.Errorf("%w: it is incomplete (%s)", ErrNotPublishable, orUnknown(r.run.Manifest.Reason))
-	case len(r.sound()) == 0:
+	case len(r.sound()) == 0 && !r.onlyFaults():
 		return fmt.Errorf("%w: every measurement is broken", ErrNotPublishable)
 	}
 	return nil
@@ -173,7 +173,7 @@ func (r *Renderer) PublishPage(w io.Writer, beside Beside) error {
 
 	// The same folder may hold power cuts of these systems. The page then shows whether they keep their promises.
 	if r.cuts != nil {
-		doc.Add(NewPowerCuts(r.cuts).page("After a power cut", page.ForMarkdown))
+		doc.Add(page.Titled("After a power cut", r.cuts.faultsPage("", faultsLead)))
 	}
 
 	method := page.Titled("How this was measured", r.method(), page.Markup(detailsLegend), setups(tables), r.caveats(tables), r.setupTable())
@@ -231,7 +231,7 @@ func (r *Renderer) method() page.Markup {
 		"A system that the load has not saturated, or that gets more from its own tool, is **not ranked**.",
 	}
 	if r.cuts != nil {
-		said = append(said, shownLegend(r.cuts))
+		said = append(said, shownLegend, r.cuts.cutMethod())
 	}
 
 	switch {
@@ -269,7 +269,8 @@ func (r *Renderer) setupTable() *page.Table {
 	t.Named("measured", fmt.Sprintf("%s each, after %s of warm-up", seconds(m.DurS), seconds(m.WarmupS)))
 	t.Named("rmq", m.Version)
 	if r.cuts != nil {
-		t.Named("power cuts", r.cuts.Started.UTC().Format("2006-01-02")+", rmq "+r.cuts.Version)
+		cuts := r.cuts.run.Manifest
+		t.Named("power cuts", cuts.Started.UTC().Format("2006-01-02")+", rmq "+cuts.Version)
 	}
 	for _, name := range []string{"kernel", "file system", "device", "write cache", "Go", "commit"} {
 		t.Named(name, orDash(r.envValues(name)))

@@ -2,7 +2,6 @@ package report
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -24,7 +23,7 @@ type Renderer struct {
 	decisions []results.Decision
 	cells     []*cellView
 	byID      map[string]*cellView
-	cuts      *results.PowerCuts // of the systems that were measured; nil without any in the folder
+	cuts      *Renderer // of the systems that were measured; nil without any in the folder
 }
 
 // New reads a run. A file of another schema, or a damaged one, is refused by name.
@@ -83,15 +82,9 @@ func render(st *results.Store, run *results.Run) (*Renderer, error) {
 		r.byID[v.ID] = v
 	}
 
-	// Power cuts are optional: most runs have none in their folder.
-	cuts, err := results.ReadPowerCuts(run.Dir)
-	if err != nil && !errors.Is(err, results.ErrNoRun) {
-		return nil, err
-	}
-	if err == nil {
-		r.cuts = cuts
-	}
-	return r, nil
+	var err error
+	r.cuts, err = cutsBeside(run)
+	return r, err
 }
 
 // Open reads every file of the run in dir, so that a damaged run is refused before any of it is shown.

@@ -87,7 +87,14 @@ func LinkBase(file, dir string) string {
 // answer returns the part of the page that every form has: what was measured, the figures, the verdicts, and the caveats.
 func (r *Renderer) answer(f page.Form, detailed bool) *page.Block {
 	if r.onlyFaults() {
-		return page.Titled(r.name(), page.Aside(status(r.run.Manifest.Complete, r.run.Manifest.Reason)), r.faultBlock(), r.verdictBlock(f, detailed), page.ListOf("- ", r.notes()))
+		doc := page.Titled(r.name(), page.Aside(status(r.run.Manifest.Complete, r.run.Manifest.Reason)), r.faultsPage(faultsTitle, faultsLead))
+		if detailed {
+			doc.Add(r.verdictBlock(f, detailed))
+		}
+		if f != page.ForTerminal {
+			doc.Add(r.circumstances()...).Add(r.again())
+		}
+		return doc
 	}
 	doc := page.Titled(r.subject())
 	if f != page.ForTerminal {

@@ -2,13 +2,9 @@ package report
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
-
-	"rmq/internal/measure/page"
 )
 
 // ErrNoSection is wrapped by the error of [ReplaceSection] for a page that has neither marker of the section.
@@ -62,18 +58,4 @@ func findSection(page []byte, name string) (from, to int, err error) {
 		return 0, 0, fmt.Errorf("the page needs the line %s once, and after it the line %s once", begin, end)
 	}
 	return starts[0], ends[0], nil
-}
-
-// Headlined is a generated section that has no archive. The overview repeats its [Headline].
-type Headlined struct {
-	Headline string
-	Rows     [][]string // the first row has the heads, and the first column the names
-	About    string     // Markdown
-	Remarks  []string
-}
-
-// Markdown writes the section.
-func (h Headlined) Markdown(w io.Writer) error {
-	t := page.Rows(h.Rows).Table()
-	return page.ForMarkdown.Write(w, page.Titled("", page.Plain(cmp.Or(h.Headline, "Nothing was measured.")), t, page.Markup(h.About), page.ListOf("", h.Remarks)))
 }

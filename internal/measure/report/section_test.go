@@ -1,8 +1,6 @@
 package report
 
 import (
-	"bytes"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -31,11 +29,4 @@ func TestReplaceSection(t *testing.T) {
 		require.ErrorContains(t, err, "once", doc)
 		require.NotErrorIs(t, err, ErrNoSection, doc)
 	}
-}
-
-func TestHeadlined(t *testing.T) {
-	var b bytes.Buffer
-	rows := [][]string{{"system", "lost"}, {"a|b", "0"}}
-	require.NoError(t, Headlined{"None lost.", rows, "By `this`.", []string{"c did not start"}}.Markdown(&b))
-	require.Equal(t, "None lost.\n\n| system | lost |\n|:--|--:|\n| a\\|b | 0 |\n\nBy `this`.\n\n- c did not start", strings.TrimSpace(b.String()))
 }

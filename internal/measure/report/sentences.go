@@ -41,7 +41,7 @@ func (r *Renderer) claims() string {
 	var names []string
 	classes := map[string][]string{}
 	for v, s := range r.parts {
-		if !s.Claimed || r.cuts != nil && shown(s.Class, r.cuts.Of(v.Cell)) == "shown" {
+		if !s.Claimed || r.cuts != nil && shown(s.Class, r.cuts.cutsOf(v.Cell)) == "shown" {
 			continue
 		}
 		name := phrase("repl", v.Cell.Repl)

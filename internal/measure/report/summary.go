@@ -32,6 +32,9 @@ func (r *Renderer) PublishTables(w io.Writer) error {
 	if err := r.finished(); err != nil {
 		return err
 	}
+	if r.onlyFaults() {
+		return page.ForMarkdown.Write(w, page.Titled("", r.faultsPage("", "")))
+	}
 	tables := r.published()
 	tried := r.triedBlock()
 	tried.Title = ""
@@ -186,14 +189,15 @@ func brief(text string) string {
 
 // cutCaveats gives the outcome of power cuts that have no row, and the reason why a system could not be read afterwards.
 func (r *Renderer) cutCaveats() (said []string) {
-	for name, cuts := range groupBy(r.cuts.Systems, cutName) {
+	for name, cells := range groupBy(r.cuts.ran(), (*cellView).system) {
 		var outcomes []string
-		for _, c := range cuts {
-			if len(c.Trials) > 0 && !r.measured(c.Cell.Driver) {
-				outcomes = append(outcomes, fmt.Sprintf("%s (%s)", shown(c.Class, c), c.Class.Means()))
+		for _, v := range cells {
+			sum := sumFaults(v)
+			if !r.measured(v.Cell.Driver) {
+				outcomes = append(outcomes, fmt.Sprintf("%s (%s)", shown(sum.class, &sum), sum.class.Means()))
 			}
-			if down := slices.IndexFunc(c.Trials, unread); down >= 0 {
-				said = append(said, page.MdText(name+", "+c.Class.Means()+": "+brief(c.Trials[down].Why)))
+			if len(sum.whys) > 0 {
+				said = append(said, page.MdText(name+", "+sum.class.Means()+": "+brief(sum.whys[0])))
 			}
 		}
 		if len(outcomes) > 0 {

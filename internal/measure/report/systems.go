@@ -29,7 +29,7 @@ type systemsTable struct {
 	load      string    // names the load; "" where the run has only one
 	schedules []float64 // messages a second, the same for all systems; empty where each has its own
 	systems   []system
-	cuts      *results.PowerCuts // see Renderer
+	cuts      *Renderer // see Renderer
 	run       *results.Run
 }
 
@@ -335,7 +335,7 @@ func (t *systemsTable) table() *page.Table {
 			s.detailColumns(row)
 		}
 		if t.cuts != nil {
-			row.Left("power cut", shown(t.class, t.cuts.Of(s.of)))
+			row.Left("power cut", shown(t.class, t.cuts.cutsOf(s.of)))
 		}
 	}
 	return out

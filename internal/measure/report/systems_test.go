@@ -251,17 +251,9 @@ func loaded(t *testing.T) *report.Renderer {
 func TestSystemsUnderLoads(t *testing.T) {
 	labtest.Long(t)
 	r := loaded(t)
-	cut := func(driver string, missing int) *results.Cut {
-		return &results.Cut{
-			Cell: results.Cell{Driver: driver, Flush: "sync", Repl: "none"}, Class: results.ClassD1, Target: results.Target{Name: driver},
-			Trials: []results.CutTrial{{Acked: 1000, Missing: missing, BackS: 1}},
-		}
-	}
-	cuts := &results.PowerCuts{
-		Started: resultstest.Epoch, Version: "0.1.0", Command: []string{"rmqbench", "powercut"}, LoadS: 3,
-		Systems: []*results.Cut{cut("ours", 0), cut("kafka", 25), cut("pulsar", 0)},
-	}
-	require.NoError(t, cuts.Write(r.Run().Dir))
+	cut := func(lost int64) []results.Fault { return []results.Fault{{Acked: 1000, Lost: lost, OutageS: new(1.0)}} }
+	cuts := results.Manifest{Tool: results.ToolPowerCut, Command: []string{"rmqbench", "powercut"}}
+	require.NoError(t, resultstest.WriteTrials(r.Run().Dir+"/runs/a", cuts, "sync", map[string][]results.Fault{"ours": cut(0), "kafka": cut(25), "pulsar": cut(0)}))
 	r, err := report.Open(r.Run().Dir)
 	require.NoError(t, err)
 	var text, page, curves, rates bytes.Buffer

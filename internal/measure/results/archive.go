@@ -3,6 +3,7 @@ package results
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"encoding/json"
 	"errors"
@@ -75,7 +76,19 @@ func (s *Store) archive(w io.Writer, keep detail) error {
 		return err
 	}
 
-	for _, name := range []string{ManifestFile, EnvFile, ProbeFile, PowerCutFile} {
+	err = s.addFiles(run, keep, add)
+	cuts, listErr := withAdded(s.dir, nil)
+	for _, cut := range cuts {
+		err = cmp.Or(err, (&Store{dir: cut.Dir}).addFiles(cut, keep, func(name string, b []byte) error {
+			return add(filepath.Join(RunsDir, filepath.Base(cut.Dir), name), b)
+		}))
+	}
+	return errors.Join(err, listErr, out.Close(), packed.Close())
+}
+
+// addFiles passes the files of the run to add.
+func (s *Store) addFiles(run *Run, keep detail, add func(name string, b []byte) error) error {
+	for _, name := range []string{ManifestFile, EnvFile, ProbeFile, powerCutFile} {
 		b, err := os.ReadFile(filepath.Join(s.dir, name))
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // not every run has all of them
@@ -102,7 +115,7 @@ func (s *Store) archive(w io.Writer, keep detail) error {
 			}
 		}
 	}
-	return errors.Join(out.Close(), packed.Close())
+	return nil
 }
 
 // withoutDataDir shortens the directory of the stores to "data" in a JSON file. Archives are published, and that path

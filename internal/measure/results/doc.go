@@ -12,9 +12,7 @@
 //	cells/<cell>/<rep>/series.ndjson  one row a second                                    [Row]
 //	history.jsonl                     one line per cell, for trend pages                  [HistoryLine]
 //
-// A failover run has env.json and one other file:
-//
-//	failover.json                     every event, as each client saw it                  [Failover]
+// [Find] also opens directories with several runs, and the files of earlier releases (older.go).
 //
 // Every JSON file begins with its schema version. [Open] and [Store.Load] refuse another
 // version, or a file that does not parse, by name.

@@ -3,6 +3,9 @@ package results
 import (
 	"fmt"
 	"maps"
+
+	"rmq/internal/measure/factor"
+	"rmq/internal/measure/nextack"
 )
 
 // FactorFault is the key in [Cell].Extra of the fault that ends each load of the cell.
@@ -14,6 +17,20 @@ const (
 	FaultFreeze   = "freeze"   // SIGSTOP of the leader for a fixed time
 	FaultPowerCut = "powercut" // all nodes lose power at once, and start again
 	FaultMachine  = "machine"  // the leader falls silent for good: its store and its unsent bytes are gone
+
+	FaultStop           = "stop"             // SIGTERM of the leader
+	FaultHandover       = "handover"         // the leader is asked to hand over
+	FaultPartition      = "partition"        // the links of the leader to the other nodes are cut
+	FaultSlow           = "slow"             // the traffic of one replica is delayed
+	FaultMTU            = "mtu"              // the links of the leader to its followers pass small packets only
+	FaultSlowLeaderDisk = "slow-leader-disk" // the syncs of the leader are slow
+	FaultSlowAllDisks   = "slow-all-disks"   // the syncs of all nodes are slower still
+)
+
+// The tools of runs that measure only faults.
+const (
+	ToolFailover = "rmqbench failover"
+	ToolPowerCut = "rmqbench powercut"
 )
 
 // Fault returns the kind of the cell's fault, or "" if it has none.
@@ -22,7 +39,9 @@ func (c Cell) Fault() string { return c.Extra[FactorFault] }
 // WithoutFault returns the cell with the same setting and no fault.
 func (c Cell) WithoutFault() Cell {
 	c.Extra = maps.Clone(c.Extra)
-	delete(c.Extra, FactorFault)
+	for _, name := range []string{FactorFault, factor.FaultTime, factor.After, factor.Prefill} {
+		delete(c.Extra, name)
+	}
 	return c
 }
 
@@ -35,16 +54,18 @@ func RulesOutLoss(c Cell, class Class) bool {
 	case FaultMachine:
 		return powerOne == "yes" // without waiting for that node to return
 	}
-	replaced := c.Fault() == FaultKill || c.Mode().FailsOver()
+	replaced := c.endsLeader() || c.Mode().FailsOver()
 	return kill == "yes" && (!replaced || !c.Mode().Lags())
 }
 
 // NeedsOperator reports whether the cell's fault takes the leader away, and no other node replaces it by itself. A service
 // manager can restart a single node after a kill.
 func (c Cell) NeedsOperator() bool {
-	gone := c.Fault() == FaultMachine || c.Fault() == FaultKill && c.Mode().HasSlaves()
+	gone := c.Fault() == FaultMachine || c.endsLeader() && c.Mode().HasSlaves()
 	return gone && !c.Mode().FailsOver()
 }
+
+func (c Cell) endsLeader() bool { return c.Fault() == FaultKill || c.Fault() == FaultStop }
 
 // Fault holds the effects of the fault at the end of a measured phase. Each round is one trial.
 type Fault struct {
@@ -62,6 +83,19 @@ type Fault struct {
 	OutageS *float64 `json:"outage_s,omitempty"`
 	// Why is the reason why the system did not come back, or its messages could not be read; otherwise "".
 	Why string `json:"why,omitempty"`
+
+	// Only a sick leader has these.
+	Latency   *nextack.Latency `json:"latency,omitempty"`
+	Elections *int64           `json:"elections,omitempty"` // the terms that began during the fault, if the mode elects
+
+	Clients []ClientFault `json:"clients,omitempty"` // beside the system's own
+}
+
+// ClientFault holds the effects of a fault on a further kind of client, as in [Fault].
+type ClientFault struct {
+	Client  string           `json:"client"`
+	OutageS *float64         `json:"outage_s,omitempty"`
+	Latency *nextack.Latency `json:"latency,omitempty"`
 }
 
 const nameFault = "fault"

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"rmq/internal/lab/labtest"
+	"rmq/internal/measure/verdict"
 )
 
 // noises are shapes that measured values come in: even, with a long tail, and with two modes.
@@ -51,7 +52,7 @@ func TestIntervalsCoverWhatTheySay(t *testing.T) {
 				}
 				count(&ofMedian, EstimateOf(xs).Interval, median)
 				count(&ofPairs, PairedRatio(a, b, 0.03).Interval, ratio)
-				count(&ofRuns, UnpairedRatio(a, b, 0.03).Interval, ratio)
+				count(&ofRuns, unpairedRatio(a, b, 0.03).Interval, ratio)
 			}
 			t.Logf("%s, n=%d: median %.3f, pairs %.3f, runs %.3f", name, n, ofMedian, ofPairs, ofRuns)
 			require.GreaterOrEqual(t, min(ofMedian, ofPairs, ofRuns), least, "%s, n=%d", name, n)
@@ -75,7 +76,7 @@ func TestIntervalAgreesWithP(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		value := rapid.Float64Range(0.5, 2)
 		a, b := rapid.SliceOfN(value, 6, 14).Draw(t, "a"), rapid.SliceOfN(value, 6, 14).Draw(t, "b")
-		for _, r := range []Ratio{PairedRatio(a, b, 0.03), UnpairedRatio(a, b, 0.03)} {
+		for _, r := range []Ratio{PairedRatio(a, b, 0.03), unpairedRatio(a, b, 0.03)} {
 			require.Equal(t, r.P <= 0.01, !r.Interval.Contains(1), "%+v", r)
 			require.True(t, r.Interval.Contains(r.Value), "%+v", r)
 		}
@@ -108,13 +109,22 @@ func TestVerdictWords(t *testing.T) {
 		{PairedRatio([]float64{0}, []float64{1}, 0.03), NotComparable},
 		{PairedRatio([]float64{1}, []float64{math.NaN()}, 0.03), NotComparable},
 		{PairedRatio(nil, nil, 0.03), NotComparable},
-		{UnpairedRatio(six, nil, 0.03), NotComparable},
-		{UnpairedRatio(six, []float64{80, 81, 79, 80, 82, 78}, 0.03), Slower},
-		{UnpairedRatio(six[:5], []float64{80, 81, 79, 80, 82, 78}, 0.03), Slower},
+		{unpairedRatio(six, nil, 0.03), NotComparable},
+		{unpairedRatio(six, []float64{80, 81, 79, 80, 82, 78}, 0.03), Slower},
+		{unpairedRatio(six[:5], []float64{80, 81, 79, 80, 82, 78}, 0.03), Slower},
 	} {
 		require.Equal(t, c.want, c.got.Verdict, "%+v", c.got)
 	}
 	r := times(6, 1.2, 1.21, 1.19)
 	require.InDelta(t, 1.2, r.Value, 0.01)
 	require.Equal(t, "better", r.Outcome)
+}
+
+// unpairedRatio compares two sets of runs that share no blocks.
+func unpairedRatio(a, b []float64, band float64) Ratio {
+	la, lb := logs(a), logs(b)
+	if la == nil || lb == nil {
+		return Ratio{Verdict: NotComparable, Band: band}
+	}
+	return ratioOf(verdict.Rule{Band: band}.Unpaired(la, lb), false, band)
 }

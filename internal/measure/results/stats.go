@@ -296,15 +296,6 @@ func ratioOfLogs(logs []float64, band float64) Ratio {
 	return ratioOf(verdict.Rule{Band: band}.Paired(logs), true, band)
 }
 
-// UnpairedRatio compares two sets of runs that share no blocks.
-func UnpairedRatio(a, b []float64, band float64) Ratio {
-	la, lb := logs(a), logs(b)
-	if la == nil || lb == nil {
-		return Ratio{Verdict: NotComparable, Band: band}
-	}
-	return ratioOf(verdict.Rule{Band: band}.Unpaired(la, lb), false, band)
-}
-
 // logs returns the logarithms of xs. It returns nil if xs is empty or has a value that is not positive and finite.
 func logs(xs []float64) []float64 {
 	if len(xs) == 0 {

@@ -15,7 +15,6 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/cmd/rmqbench/internal/outage"
 	"rmq/cmd/rmqbench/internal/sweep"
 	"rmq/internal/measure/factor"
 	"rmq/internal/measure/results"
@@ -28,7 +27,7 @@ const (
 )
 
 // wholeFiles are the results that are not part of a run.
-var wholeFiles = []string{results.FailoverFile, results.PowerCutFile, outage.File, sweep.StoppedFile}
+var wholeFiles = append([]string{sweep.StoppedFile}, results.OlderFiles...)
 
 // Pack returns the steps in dir as one archive, without stores, logs and programs. The same steps give the same bytes.
 func Pack(dir string) ([]byte, error) {

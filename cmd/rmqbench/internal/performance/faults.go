@@ -8,39 +8,48 @@ import (
 	"strconv"
 	"strings"
 
-	"rmq/cmd/rmqbench/internal/outage"
 	"rmq/internal/measure/factor"
 	"rmq/internal/measure/report"
 	"rmq/internal/measure/results"
 	"rmq/internal/measure/verdict"
 )
 
+// rowsOf returns the rows of all steps of a kind.
+func (r *Report) rowsOf(kind string) (all []report.FaultRow) {
+	for _, step := range r.stepsOf(kind) {
+		all = append(all, r.trials[step].FaultRows()...)
+	}
+	return all
+}
+
 // failoverRows has the kills of each system's leader, the fastest first.
 func (r *Report) failoverRows() (t rows) {
-	var all outage.Run
-	for _, step := range r.stepsOf(failoverSystems) {
-		all.Systems = append(all.Systems, r.outages[step].Systems...)
-	}
+	all := r.rowsOf(failoverSystems)
 	var own []float64
-	if i := slices.IndexFunc(all.Systems, func(s outage.System) bool { return factor.IsRMQ(s.Driver) }); i >= 0 {
-		own = all.Systems[i].NextUS
+	if i := slices.IndexFunc(all, func(s report.FaultRow) bool { return factor.IsRMQ(s.Cell.Driver) }); i >= 0 {
+		own = all[i].OutagesUS
 	}
-	for _, s := range all.Ranked() {
-		trials := fmt.Sprint(len(s.NextUS))
-		if s.Absent != "" {
+	rank := func(s report.FaultRow) float64 {
+		if len(s.OutagesUS) == 0 {
+			return math.Inf(1)
+		}
+		return results.Median(s.OutagesUS)
+	}
+	slices.SortStableFunc(all, func(a, b report.FaultRow) int { return cmp.Compare(rank(a), rank(b)) })
+	for _, s := range all {
+		if len(s.OutagesUS) == 0 {
+			t.add(s.Name, notMeasured, none, none, "0", none)
+			continue
+		}
+		trials := fmt.Sprint(len(s.OutagesUS))
+		if s.Absent || s.SlowestUS == 0 {
 			trials += ", then it failed"
 		}
 		outcome := none
-		if !factor.IsRMQ(s.Driver) && min(len(own), len(s.NextUS)) >= verdict.FirstLook {
-			outcome = string(verdict.Rule{Lower: true, Rivals: true}.Unpaired(logs(s.NextUS), logs(own)).Outcome)
+		if !factor.IsRMQ(s.Cell.Driver) && min(len(own), len(s.OutagesUS)) >= verdict.FirstLook {
+			outcome = string(verdict.Rule{Lower: true, Rivals: true}.Unpaired(logs(s.OutagesUS), logs(own)).Outcome)
 		}
-		t.add(strings.TrimSpace(s.Target.Name+" "+s.Target.Version), results.FormatUS(results.Median(s.NextUS)),
-			results.FormatUS(slices.Max(s.NextUS)), fmt.Sprint(s.Lost), trials, outcome)
-	}
-	for _, s := range all.Systems {
-		if len(s.NextUS) == 0 {
-			t.add(s.Target.Name, notMeasured, none, none, "0", none)
-		}
+		t.add(s.System, results.FormatUS(rank(s)), results.FormatUS(slices.Max(s.OutagesUS)), fmt.Sprint(s.Lost), trials, outcome)
 	}
 	return t
 }
@@ -54,24 +63,17 @@ func logs(values []float64) (all []float64) {
 
 // loadedFailover is a sentence on the slowest client of a raft group under load.
 func (r *Report) loadedFailover() string {
-	f := r.failovers[failoverRaft]
-	if f == nil {
+	if r.trials[failoverRaft] == nil {
 		return "A failover under load was not measured."
 	}
-	return report.NewFailover(f, nil).Headlined().Headline
+	return r.trials[failoverRaft].FaultHeadline()
 }
 
 // cutOutcome returns the loss of a driver in the power cuts of a kind.
 func (r *Report) cutOutcome(kind, driver string) string {
-	for _, step := range r.stepsOf(kind) {
-		for _, c := range r.cuts[step].Systems {
-			if c.Cell.Driver != driver {
-				continue
-			}
-			if outcome := report.NewPowerCuts(r.cuts[step]).Outcome(c); outcome != "shown" {
-				return outcome
-			}
-			return "lost nothing"
+	for _, row := range r.rowsOf(kind) {
+		if row.Cell.Driver == driver {
+			return strings.Replace(row.Outcome, "shown", "lost nothing", 1)
 		}
 	}
 	return none
@@ -79,27 +81,25 @@ func (r *Report) cutOutcome(kind, driver string) string {
 
 func (r *Report) cutRows() (t rows) {
 	seen := map[string]bool{}
-	for _, step := range r.steps {
-		for _, c := range cmp.Or(r.cuts[step], &results.PowerCuts{}).Systems {
-			if driver := c.Cell.Driver; !seen[driver] {
-				seen[driver] = true
-				t.add(c.Target.Name, r.cutOutcome(cutAsync, driver), r.cutOutcome(cutSync, driver), r.cutOutcome(cutGroup, driver))
-			}
+	for _, row := range slices.Concat(r.rowsOf(cutAsync), r.rowsOf(cutGroup), r.rowsOf(cutSync)) {
+		if driver := row.Cell.Driver; !seen[driver] {
+			seen[driver] = true
+			t.add(row.Name, r.cutOutcome(cutAsync, driver), r.cutOutcome(cutSync, driver), r.cutOutcome(cutGroup, driver))
 		}
 	}
 	return t
 }
 
 // firstCuts returns the first step of a kind, whose load all of them have.
-func (r *Report) firstCuts(kind string) *results.PowerCuts {
+func (r *Report) firstCuts(kind string) *results.Run {
 	if steps := r.stepsOf(kind); len(steps) > 0 {
-		return r.cuts[steps[0]]
+		return r.trials[steps[0]].Run()
 	}
-	return &results.PowerCuts{}
+	return &results.Run{Manifest: &results.Manifest{}}
 }
 
 func (r *Report) cutLoad(kind string) string {
-	if seconds := r.firstCuts(kind).LoadS; seconds > 0 {
+	if seconds := r.firstCuts(kind).Manifest.DurS; seconds > 0 {
 		return fmt.Sprintf("%g s", seconds)
 	}
 	return none
@@ -108,7 +108,7 @@ func (r *Report) cutLoad(kind string) string {
 // writeBack describes the age at which the kernel wrote dirty pages during the power cuts.
 func (r *Report) writeBack() string {
 	const linuxDefault = 3000
-	text := r.firstCuts(cutAsync).Sysctl["vm.dirty_expire_centisecs"]
+	text := cmp.Or(r.firstCuts(cutAsync).Env, &results.Env{}).Host.Sysctl["vm.dirty_expire_centisecs"]
 	centis, err := strconv.ParseFloat(text, 64)
 	switch {
 	case err != nil:

@@ -1,6 +1,7 @@
 package performance
 
 import (
+	"cmp"
 	"embed"
 	"fmt"
 	"io"
@@ -158,16 +159,10 @@ func (r *Report) fullTables(step string) (string, error) {
 	switch {
 	case !slices.Contains(r.steps, step):
 		return "Not measured.", nil
-	case r.runs[step] != nil:
-		err = r.runs[step].PublishTables(&b)
-	case r.failovers[step] != nil:
-		err = report.NewFailover(r.failovers[step], nil).Headlined().Markdown(&b)
-	case r.cuts[step] != nil:
-		err = report.NewPowerCuts(r.cuts[step]).Markdown(&b)
 	case step == topics:
 		b.WriteString(r.topics.Tables)
 	default:
-		err = r.outages[step].Headlined().Markdown(&b)
+		err = cmp.Or(r.runs[step], r.trials[step]).PublishTables(&b)
 	}
 	return usualLevels.Replace(strings.TrimSpace(b.String())), err
 }

@@ -23,7 +23,6 @@ import (
 	"strings"
 	"time"
 
-	"rmq/cmd/rmqbench/internal/outage"
 	"rmq/cmd/rmqbench/internal/sweep"
 	"rmq/internal/measure/report"
 	"rmq/internal/measure/results"
@@ -59,10 +58,9 @@ const (
 
 var (
 	// Archives up to 0.6 have these runs, with several rivals each, in place of pieces.
-	olderPieces   = []string{"java", "brokers", "brokers-durable", "batching"}
-	ownRuns       = []string{mainCommand, durability, modesWaiting, modesLink, modesStreaming, manyTopics, steady, engine, reads}
-	failoverSteps = []string{failoverRaft, failoverSlave}
-	cutSteps      = []string{cutAsync, cutSync, cutGroup}
+	olderPieces = []string{"java", "brokers", "brokers-durable", "batching"}
+	ownRuns     = []string{mainCommand, durability, modesWaiting, modesLink, modesStreaming, manyTopics, steady, engine, reads}
+	trialSteps  = []string{failoverRaft, failoverSlave, failoverSystems, cutAsync, cutSync, cutGroup}
 )
 
 func isPiece(step string) bool {
@@ -78,7 +76,7 @@ func kindOf(step string) string {
 // stepsIn returns the steps in dir, by name.
 func stepsIn(dir string) (steps []string, err error) {
 	entries, err := os.ReadDir(dir)
-	kinds := slices.Concat(ownRuns, failoverSteps, cutSteps, []string{topics, failoverSystems})
+	kinds := slices.Concat(ownRuns, trialSteps, []string{topics})
 	for _, e := range entries {
 		if name := e.Name(); e.IsDir() && (isPiece(name) || slices.Contains(kinds, kindOf(name))) {
 			steps = append(steps, name)
@@ -89,13 +87,11 @@ func stepsIn(dir string) (steps []string, err error) {
 
 // Report holds the steps that were measured. The pages mark the others as not measured.
 type Report struct {
-	steps     []string
-	origins   map[string]origin
-	runs      map[string]*report.Renderer
-	failovers map[string]*results.Failover
-	cuts      map[string]*results.PowerCuts
-	outages   map[string]*outage.Run
-	topics    sweep.TopicResults
+	steps   []string
+	origins map[string]origin
+	runs    map[string]*report.Renderer
+	trials  map[string]*report.Renderer // of the steps that measure only faults
+	topics  sweep.TopicResults
 }
 
 // origin is the build, time and machine of a step. Each can be repeated alone, so they may differ.
@@ -108,12 +104,9 @@ type origin struct {
 
 // IsReport reports whether dir has steps of make report, and is not itself a run.
 func IsReport(dir string) bool {
-	has := func(name string) bool {
-		_, err := os.Stat(filepath.Join(dir, name))
-		return err == nil
-	}
+	has := func(name string) bool { return results.Has(dir, name) }
 	steps, _ := stepsIn(dir) // whoever opens it as a run reports the error
-	return len(steps) > 0 && !slices.ContainsFunc([]string{results.ManifestFile, results.FailoverFile, results.PowerCutFile}, has)
+	return len(steps) > 0 && !has(results.ManifestFile) && !slices.ContainsFunc(results.OlderFiles, has)
 }
 
 // Open reads all steps in dir. It rejects an incomplete or unreadable step.
@@ -123,12 +116,10 @@ func Open(dir string) (*Report, error) {
 		return nil, err
 	}
 	r := &Report{
-		steps:     steps,
-		origins:   map[string]origin{},
-		runs:      map[string]*report.Renderer{},
-		failovers: map[string]*results.Failover{},
-		cuts:      map[string]*results.PowerCuts{},
-		outages:   map[string]*outage.Run{},
+		steps:   steps,
+		origins: map[string]origin{},
+		runs:    map[string]*report.Renderer{},
+		trials:  map[string]*report.Renderer{},
 	}
 	for _, step := range steps {
 		if err := r.read(step, filepath.Join(dir, step)); err != nil {
@@ -142,68 +133,34 @@ func Open(dir string) (*Report, error) {
 }
 
 func (r *Report) read(step, dir string) error {
-	switch kind := kindOf(step); {
-	case slices.Contains(failoverSteps, kind):
-		return r.readFailover(step, dir)
-	case slices.Contains(cutSteps, kind):
-		return r.readCuts(step, dir)
-	case kind == failoverSystems:
-		return r.readOutages(step, dir)
-	case kind == topics:
+	if kindOf(step) == topics {
 		return r.readTopics(dir)
 	}
-	return r.readRun(step, dir)
-}
-
-func (r *Report) readRun(step, dir string) error {
-	run, err := report.Open(dir)
+	st, err := results.Find(dir)
+	if err != nil {
+		return err
+	}
+	run, err := report.New(st)
 	if err != nil {
 		return err
 	}
 	if m := run.Run().Manifest; !m.Complete {
 		return incomplete(m.Reason)
 	}
-	r.runs[step] = run
-	r.origins[step] = originOf(run.Run())
-	return nil
+	o := originOf(run.Run())
+	if slices.Contains(trialSteps, kindOf(step)) {
+		r.trials[step] = run
+		o.Env = nil // older files have none, or only a part
+	} else {
+		r.runs[step] = run
+	}
+	r.origins[step] = o
+	return st.Check(run.Run())
 }
 
 func originOf(run *results.Run) origin {
 	m := run.Manifest
 	return origin{Version: m.Version, Started: m.Started, Env: run.Env, command: m.Command}
-}
-
-func (r *Report) readFailover(step, dir string) error {
-	f, _, err := results.ReadFailover(dir)
-	if err != nil {
-		return err
-	}
-	if !f.Complete {
-		return incomplete(f.Reason)
-	}
-	r.failovers[step] = f
-	r.origins[step] = origin{Version: f.Version, Started: f.Started, command: f.Command}
-	return nil
-}
-
-func (r *Report) readCuts(step, dir string) error {
-	cuts, err := results.ReadPowerCuts(dir)
-	if err != nil {
-		return err
-	}
-	r.cuts[step] = cuts
-	r.origins[step] = origin{Version: cuts.Version, Started: cuts.Started, command: cuts.Command}
-	return nil
-}
-
-func (r *Report) readOutages(step, dir string) error {
-	run, err := outage.Read(dir)
-	if err != nil {
-		return err
-	}
-	r.outages[step] = run
-	r.origins[step] = origin{Version: run.Version, Started: run.Started, command: run.Command}
-	return nil
 }
 
 // readTopics accepts incomplete points: that a system has stopped is a result. The points of rmq share a line, and so a build.

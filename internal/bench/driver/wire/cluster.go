@@ -35,10 +35,16 @@ type loaded struct {
 
 // SpecOf returns the cluster that a cell is measured on.
 func SpecOf(c results.Cell, segmentBytes int64) cluster.Spec {
+	fault := factor.FaultNamed(c.Fault())
 	spec := cluster.Spec{
 		Flush: c.Flush, Write: c.Write, Repl: c.Repl, SegmentBytes: segmentBytes,
 		Network:  wan.Shape{RoundTrip: c.Duration(results.FactorLinkDelay), BytesPerS: c.Bytes(results.FactorLinkRate)},
 		Machines: c.Fault() == results.FaultMachine,
+		// Each of these would distort the other faults: a proxy accepts connections that a dead process refuses, and such
+		// brokers look for new rules at each call to a file.
+		Links: fault.Links, Disks: fault.Disks,
+		// A master that still reaches its witness would continue alone, and nothing would fail over.
+		NameServerLinks: fault.Links && c.Mode().TakesOver,
 		// The load must go straight to the leader, also after a change of leader. With several masters the
 		// connections stay where they are.
 		Conf: []string{"writeForwardingEnable=" + strconv.FormatBool(c.Masters() > 1 && c.Mode().FailsOver())},

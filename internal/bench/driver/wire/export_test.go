@@ -73,3 +73,6 @@ func Lag(ctx context.Context, of harness.Session, group string) (lag int64, err 
 	}
 	return lag, err
 }
+
+// SendTo returns a send request.
+var SendTo = sendTo

@@ -4,11 +4,16 @@ import (
 	"context"
 	"crypto/rand"
 	"slices"
+	"sync/atomic"
+	"time"
 
 	product "rmq/client"
+	"rmq/internal/base/run"
 	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/fault"
+	"rmq/internal/lab/repeat"
+	"rmq/internal/measure/factor"
 	"rmq/internal/measure/results"
 	"rmq/remoting/protocol"
 )
@@ -16,17 +21,22 @@ import (
 // probeTopic is not read back.
 const probeTopic = "BenchProbe"
 
+// slowReplica is the delay of [results.FaultSlow], each way.
+const slowReplica = 50 * time.Millisecond
+
 // victim is a cluster of ours under a fault.
 type victim struct {
 	*session
-	struck  []*cluster.Node
-	machine *cluster.Machine // nil unless the fault is its loss
+	struck   []*cluster.Node
+	machine  *cluster.Machine // nil unless the fault is its loss
+	kind     factor.Fault
+	operator *fault.Injector
 }
 
 // fault implements [harness.SessionAbilities].Fault. Whatever makes the load, package client sends the probes, so that the
 // outage matches an application's.
 func (s *session) fault(ctx context.Context) (harness.Victim, error) {
-	if s.promotes() {
+	if s.promotes() || s.cell.Cell.Fault() == results.FaultHandover {
 		// Without it the pair would seem not to come back.
 		if _, err := s.driver.Program("mqadmin"); err != nil {
 			return harness.Victim{}, err
@@ -41,14 +51,42 @@ func (s *session) fault(ctx context.Context) (harness.Victim, error) {
 		return harness.Victim{}, err
 	}
 	producer, err := c.NewProducer(product.ProducerOptions{Group: string(producerGroup)})
+	if err != nil {
+		return harness.Victim{}, err
+	}
 	probe := func(ctx context.Context, done func(error)) {
 		m := &product.Message{Topic: probeTopic, Body: []byte("probe")}
 		if err := producer.SendAsync(ctx, m, func(_ *product.SendResult, err error) { done(err) }); err != nil {
 			done(err)
 		}
 	}
-	v := &victim{session: s}
-	return harness.Victim{Aim: v.aim, Lose: v.lose, Recover: v.recover, Probe: probe, Read: v.read}, err
+	v := &victim{session: s, kind: factor.FaultNamed(s.cell.Cell.Fault())}
+	v.operator = &fault.Injector{Cluster: s.cluster.own, Delay: slowReplica}
+	armed := harness.Victim{Aim: v.aim, Lose: v.lose, Inject: v.inject, Recover: v.recover, Probe: probe, Term: v.term, Read: v.read}
+	if armed.Clients, err = s.otherClients(ctx); err != nil {
+		return armed, err
+	}
+	return armed, s.prefill(ctx)
+}
+
+// prefill writes the log that the cell has before its load.
+func (s *session) prefill(ctx context.Context) error {
+	const size, inFlight = 64 << 10, 16
+	var left atomic.Int64
+	left.Store(s.cell.Cell.Bytes(factor.Prefill) / size)
+	body := make([]byte, size)
+	g := run.New(ctx, "wire/prefill")
+	for range inFlight {
+		g.Go("sender", func(ctx context.Context) (err error) {
+			for err == nil && left.Add(-1) >= 0 {
+				err = repeat.Until(ctx, openTimeout, 100*time.Millisecond, func() error {
+					return cluster.Ask(ctx, s.client, s.broker(0), sendTo(probeTopic, 0, body), nil)
+				})
+			}
+			return err
+		})
+	}
+	return g.Wait()
 }
 
 // promotes reports whether a slave is promoted after the fault.
@@ -58,7 +96,13 @@ func (s *session) promotes() bool {
 
 func (v *victim) aim(ctx context.Context) (processes []harness.Process, err error) {
 	own := v.cluster.own
-	v.lead.end()
+	// A load that goes on follows the leader, unless an operator is at work on the nodes meanwhile.
+	if c := v.cell.Cell; !c.Mode().FailsOver() || c.Duration(factor.After) == 0 && !v.kind.Sick || c.Fault() == results.FaultPowerCut {
+		v.lead.end()
+	}
+	if v.kind.Injected {
+		return nil, nil
+	}
 	v.struck = slices.Concat(own.Nodes, own.NameServers)
 	if v.cell.Cell.Fault() != results.FaultPowerCut {
 		leader, err := own.Leader(ctx)
@@ -78,6 +122,26 @@ func (v *victim) aim(ctx context.Context) (processes []harness.Process, err erro
 
 func (v *victim) lose() error { return v.machine.Lose() }
 
+func (v *victim) inject(ctx context.Context) (time.Time, error) {
+	return v.operator.Strike(ctx, v.kind.Name)
+}
+
+func (v *victim) term(ctx context.Context) *int64 {
+	own := v.cluster.own
+	if !own.Spec.Mode().Elects {
+		return nil
+	}
+	var newest int64
+	for _, n := range own.Nodes {
+		s, _, ok := own.Status(ctx, n)
+		if !ok {
+			return nil
+		}
+		newest = max(newest, s.Epoch)
+	}
+	return &newest
+}
+
 func (v *victim) recover(ctx context.Context) error {
 	own := v.cluster.own
 	if v.cell.Cell.Fault() == results.FaultPowerCut {
@@ -86,14 +150,16 @@ func (v *victim) recover(ctx context.Context) error {
 		}
 		return own.Launch(ctx)
 	}
-	operator := fault.Injector{Cluster: own}
+	if v.kind.Injected {
+		return v.operator.Rest()
+	}
 	if v.machine != nil {
 		if !v.promotes() {
 			return nil
 		}
-		return operator.Promote(ctx, v.struck[0])
+		return v.operator.Promote(ctx, v.struck[0])
 	}
-	if err := operator.Replace(ctx, v.struck[0]); err != nil {
+	if err := v.operator.Replace(ctx, v.struck[0]); err != nil {
 		return err
 	}
 	_, err := own.Leader(ctx) // its error has the last words of a node that cannot start
@@ -102,6 +168,11 @@ func (v *victim) recover(ctx context.Context) error {
 
 func (v *victim) read(ctx context.Context, a *harness.Auditor) error {
 	v.tail.Load().stop()
+	if v.kind.Links || v.kind.Disks {
+		if err := v.operator.Heal(ctx); err != nil {
+			return err
+		}
+	}
 	if v.machine != nil && len(v.cluster.own.Nodes) == 1 {
 		return nil // no queue is left
 	}

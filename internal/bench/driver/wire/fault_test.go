@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"os"
+	"os/exec"
 	"testing"
 	"time"
 
@@ -13,21 +14,31 @@ import (
 	"rmq/internal/bench/driver/wire"
 	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/fault"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/measure/factor"
 	"rmq/internal/measure/results"
 	"rmq/internal/wire/remoting"
 )
 
 // strike ends a short load on a cluster with a fault.
-func strike(t *testing.T, fault, repl string) *results.Fault {
+func strike(t *testing.T, kind, repl string) *results.Fault {
 	t.Helper()
-	d := wire.Driver{BinDir: programs}
-	p := plan(t, d, results.Cell{Flush: "async", Topics: 2, Producers: 2, Window: 4, Consumers: 1})
+	return strikeWith(t, wire.Driver{BinDir: programs}, "async", repl, map[string]string{results.FactorFault: kind})
+}
+
+func strikeWith(t *testing.T, d wire.Driver, flush, repl string, factors map[string]string) *results.Fault {
+	t.Helper()
+	p := plan(t, d, results.Cell{Flush: flush, Topics: 2, Producers: 2, Window: 4, Consumers: 1})
 	w := p.Base
-	w.Cell = p.Cells[0].With(map[string]string{results.FactorFault: fault})
+	w.Cell = p.Cells[0].With(factors)
 	w.Cell.Repl = repl
 	w.Duration = 100 * time.Millisecond
-	out, err := harness.Task{Workload: w, Part: results.PartClosed}.Run(t.Context(), d, t.TempDir(), harness.Hooks{})
+	task := harness.Task{Workload: w, Part: results.PartClosed}
+	if d.OtherClients {
+		task.Part, task.RatePerS = results.PartOpen, 500
+	}
+	out, err := task.Run(t.Context(), d, t.TempDir(), harness.Hooks{})
 	require.NoError(t, err)
 	require.Positive(t, out.Result.Fault.Acked)
 	return out.Result.Fault
@@ -43,6 +54,51 @@ func TestKilledLeader(t *testing.T) {
 			f := strike(t, results.FaultKill, repl)
 			require.Equal(t, &results.Fault{Kind: results.FaultKill, Acked: f.Acked, OutageS: f.OutageS}, f)
 			require.Positive(t, *f.OutageS)
+		})
+	}
+}
+
+// Proves that every client gets through a planned change of the leader, and that the load goes on and loses nothing.
+func TestPlannedFaults(t *testing.T) {
+	labtest.Long(t)
+	t.Parallel()
+	for _, c := range [][2]string{{results.FaultStop, "raft"}, {results.FaultHandover, "sync-failover"}, {results.FaultHandover, "sync"}} {
+		t.Run(c[0]+" "+c[1], func(t *testing.T) {
+			t.Parallel()
+			factors := map[string]string{results.FactorFault: c[0], factor.After: "200ms", factor.Prefill: "1MiB"}
+			f := strikeWith(t, wire.Driver{BinDir: programs, OtherClients: true}, "async", c[1], factors)
+			require.Empty(t, f.Why)
+			require.Zero(t, f.Lost+f.Unread+f.Corrupted)
+			require.Len(t, f.Clients, 2)
+			for _, client := range f.Clients {
+				require.NotNil(t, client.OutageS, client.Client)
+			}
+		})
+	}
+}
+
+// Proves that each fault of a sick leader reaches the clients, and that every acknowledged message is read back. It asserts
+// only times that a busy machine cannot shorten.
+func TestSickLeader(t *testing.T) {
+	labtest.Long(t)
+	d := wire.Driver{BinDir: programs, FaultsDir: t.TempDir(), OtherClients: true}
+	build := exec.CommandContext(t.Context(), "go", "build", labtest.BuildFlag, "-tags", "faults", "-o", d.FaultsDir+"/", "rmq/cmd/mqbroker")
+	out, err := build.CombinedOutput()
+	require.NoError(t, err, "%s", out)
+
+	for kind, least := range map[string]time.Duration{
+		results.FaultMTU:            200 * time.Millisecond, // less than any election timeout
+		results.FaultSlowLeaderDisk: fault.LeaderSyncDelay,
+		results.FaultSlowAllDisks:   fault.AllSyncDelay,
+	} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			f := strikeWith(t, d, "sync", "raft", map[string]string{results.FactorFault: kind, factor.FaultTime: "5s"})
+			require.Empty(t, f.Why)
+			require.Zero(t, f.Lost+f.Unread+f.Corrupted)
+			require.NotNil(t, f.Elections)
+			require.NotNil(t, f.Latency.BeforeS)
+			require.GreaterOrEqual(t, *f.OutageS, least.Seconds())
 		})
 	}
 }
@@ -92,7 +148,7 @@ func TestLostMachineIsSilent(t *testing.T) {
 	require.NoError(t, slave.Freeze())
 	const size = 64 << 10
 	for range 100 {
-		require.NoError(t, cluster.Ask(ctx, client, master.Addr, sendTo("T", 0, make([]byte, size)), nil))
+		require.NoError(t, cluster.Ask(ctx, client, master.Addr, wire.SendTo("T", 0, make([]byte, size)), nil))
 	}
 	m, err := c.MachineOf(master)
 	require.NoError(t, err)

@@ -2,12 +2,13 @@ package wire
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"syscall"
 	"time"
 
+	"rmq/internal/base/host"
 	"rmq/internal/base/run"
-	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/repeat"
 	"rmq/internal/measure/factor"
 )
@@ -21,10 +22,13 @@ const afterPause = 10 * time.Second
 // signal stops (SIGSTOP) or continues (SIGCONT) the processes of the running cluster, so that they do not compete with
 // the system that is measured.
 func (d Driver) signal(s syscall.Signal) error {
-	if err := cluster.SignalAll(d.Pause, s); err != nil {
-		return fmt.Errorf("--target-pids: %w", err)
+	var errs []error
+	for _, pid := range d.Pause {
+		if err := host.Kill(pid, s); err != nil {
+			errs = append(errs, fmt.Errorf("--target-pids: process %d: %w", pid, err))
+		}
 	}
-	return nil
+	return errors.Join(errs...)
 }
 
 // find looks for the running cluster of the target and makes the topics there. A cluster that may have been paused

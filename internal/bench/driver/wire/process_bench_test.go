@@ -38,19 +38,7 @@ func newClient(b *testing.B) *remoting.Client {
 
 // sendRequest is a send of n bytes to a topic that is made by it.
 func sendRequest(topic string, body []byte) *codec.Command {
-	return sendTo(topic, 0, body)
-}
-
-func sendTo(topic string, queue int32, body []byte) *codec.Command {
-	req := codec.NewRequest(codec.RequestSendMessageV2)
-	for _, f := range [][2]string{
-		{"a", "bench"}, {"b", topic}, {"c", "TBW102"}, {"d", "4"}, {"e", strconv.Itoa(int(queue))}, {"f", "0"},
-		{"g", strconv.FormatInt(time.Now().UnixMilli(), 10)}, {"h", "0"}, {"i", "WAIT\x01true\x02"},
-	} {
-		req.Add(f[0], f[1])
-	}
-	req.Body = body
-	return req
+	return wire.SendTo(topic, 0, body)
 }
 
 // BenchmarkColdStart is the time from exec of mqbroker, with an empty store, to the first message that it has
@@ -192,7 +180,7 @@ func fill(b *testing.B, net *remoting.Client, addr string, queues, each int) {
 	body := make([]byte, 1024)
 	for i := range queues * each {
 		require.NoError(b, <-slots)
-		req := sendTo("Cold", int32(i%queues), body)
+		req := wire.SendTo("Cold", int32(i%queues), body)
 		require.NoError(b, c.Start(&remoting.Call{Request: req, Done: func(call *remoting.Call) {
 			err := call.Err
 			if err == nil {

@@ -157,7 +157,7 @@ func write(ctx context.Context, b *testing.B, c *remoting.Conn, rate float64, n 
 			break
 		}
 		slots <- struct{}{}
-		if err := c.Start(&remoting.Call{Request: sendTo("Cold", int32(i%4), body), Done: func(call *remoting.Call) {
+		if err := c.Start(&remoting.Call{Request: wire.SendTo("Cold", int32(i%4), body), Done: func(call *remoting.Call) {
 			if call.Err != nil {
 				failed.Store(&call.Err)
 			}

@@ -41,6 +41,9 @@ type Driver struct {
 	Broker string
 	// FaultsDir holds the mqbroker whose links can be cut (make build-faults), for [Spec.Links] and [Spec.Disks].
 	FaultsDir string
+	// OtherClients has two more kinds of clients time the outage of a fault. JavaClient, if set, is the command of another.
+	OtherClients bool
+	JavaClient   string
 	// PeersDir has SeaweedFS, for [results.FactorTier].
 	PeersDir string
 	// BrokerConf holds extra lines for the broker's configuration.

@@ -1,4 +1,4 @@
-package failover
+package wire
 
 import (
 	"os"
@@ -22,34 +22,31 @@ while read -r id topic body; do
 	case $topic in
 	good) echo "$id OK" ;;
 	bad) echo "$id ERR no such topic" ;;
-	late) echo "$id ERR FLUSH_DISK_TIMEOUT" ;;
 	end) exit 0 ;;
 	esac
 done
 `), 0o644))
-	x, err := newExternal(t.Context(), "sh "+script, "127.0.0.1:9876", dir, 8)
+	x, err := startExternal(t.Context(), "sh "+script, "127.0.0.1:9876", dir)
 	require.NoError(t, err)
 	answers := make(chan error, 8)
 	done := func(err error) { answers <- err }
-	x.Send("good", 0, []byte("a"), done)
+	x.send("good", []byte("a"), done)
 	require.NoError(t, <-answers)
-	x.Send("bad", 0, []byte("b"), done)
+	x.send("bad", []byte("b"), done)
 	require.EqualError(t, <-answers, "no such topic")
-	x.Send("late", 0, []byte("b"), done)
-	require.ErrorIs(t, <-answers, errStatus)
-	x.Send("silent", 0, []byte("c"), done)
-	x.Send("end", 0, []byte("d"), done)
-	for range 2 {
+	x.send("silent", []byte("c"), done)
+	x.send("end", []byte("d"), done)
+	<-x.p.Done()
+	x.send("good", []byte("e"), done)
+	for range 3 {
 		require.ErrorContains(t, <-answers, "has ended; see")
 	}
-	x.Send("good", 0, []byte("e"), done)
-	require.Error(t, <-answers)
-	require.NoError(t, x.Close())
-	text, err := os.ReadFile(filepath.Join(dir, clientJava+".log"))
+	x.close()
+	text, err := os.ReadFile(filepath.Join(dir, "java.log"))
 	require.NoError(t, err)
 	require.Equal(t, "for 127.0.0.1:9876\n", string(text))
-	_, err = newExternal(t.Context(), "sh "+filepath.Join(dir, "none"), "127.0.0.1:9876", dir, 8)
+	_, err = startExternal(t.Context(), "sh "+filepath.Join(dir, "none"), "127.0.0.1:9876", dir)
 	require.ErrorContains(t, err, "ended before it was ready")
-	_, err = newExternal(t.Context(), filepath.Join(dir, "none"), "127.0.0.1:9876", dir, 8)
+	_, err = startExternal(t.Context(), filepath.Join(dir, "none"), "127.0.0.1:9876", dir)
 	require.ErrorIs(t, err, os.ErrNotExist)
 }

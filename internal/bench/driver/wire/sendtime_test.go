@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 
@@ -12,7 +13,6 @@ import (
 	"rmq/internal/base/host"
 	"rmq/internal/bench/driver/wire"
 	"rmq/internal/bench/harness"
-	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/measure/results"
 )
@@ -70,9 +70,13 @@ func (s *stalling) Sender(ops []*harness.Op) (_ harness.Sender, err error) {
 
 func (s *stalling) Send(ops []*harness.Op) {
 	if s.resume == nil {
-		slaves := wire.Followers(s.Session)
-		_ = cluster.SignalAll(slaves, host.SIGSTOP) // a failure shows in the causes
-		s.resume = time.AfterFunc(planted, func() { _ = cluster.SignalAll(slaves, host.SIGCONT) })
+		signal := func(sig syscall.Signal) {
+			for _, pid := range wire.Followers(s.Session) {
+				_ = host.Kill(pid, sig) // a failure shows in the causes
+			}
+		}
+		signal(host.SIGSTOP)
+		s.resume = time.AfterFunc(planted, func() { signal(host.SIGCONT) })
 	}
 	s.sender.Send(ops)
 }

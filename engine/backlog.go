@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
+	"maps"
 	"math"
 	"strconv"
 
@@ -67,7 +68,7 @@ func positionFrom(q *queue.ConsumeQueue, offset int64) (int64, error) {
 func (s *Store) uncommitted(yield func(Backlog) bool) {
 	c := &s.consumers
 	c.mu.Lock()
-	offsets, err := c.offsets, c.err // a change replaces the map
+	offsets, err := maps.Clone(c.offsets), c.err
 	c.mu.Unlock()
 	if err != nil {
 		yield(Backlog{Reader: fmt.Sprintf("the consumers, whose offsets cannot be read (%v)", err)})

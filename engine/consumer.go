@@ -37,12 +37,12 @@ func (s *Store) Consumer(name, topic string, queueID int32) (*Consumer, error) {
 			name, topic, queueID, ErrUnsupported)
 	}
 	c := &Consumer{s: s, key: consumerKey{name, topic, queueID}}
-	err := s.withConsumers(func(offsets consumerOffsets) error {
-		if _, ok := offsets[c.key]; !ok {
-			offsets[c.key], _, _ = s.QueueRange(topic, queueID)
+	err := s.withConsumers(func(all *consumers) error {
+		var known bool
+		if c.next, known = all.offsets[c.key]; !known {
+			c.next, _, _ = s.QueueRange(topic, queueID)
 		}
-		c.next = offsets[c.key]
-		return nil
+		return s.setConsumer(consumerRow{c.key, c.next})
 	})
 	if err != nil {
 		return nil, err
@@ -126,23 +126,17 @@ func (c *Consumer) gone(next int64) error {
 // Offset returns the queue offset of the next message.
 func (c *Consumer) Offset() int64 { return c.next }
 
-// Commit records on disk that all messages which Next has returned are consumed. It takes up to three syncs, so commit once for
+// Commit records on disk that all messages which Next has returned are consumed. It takes two syncs or more, so commit once for
 // many messages. After a crash those since the last commit come again.
 func (c *Consumer) Commit(ctx context.Context) error {
 	// The log comes first, so that no power cut leaves an offset beyond its queue.
 	if err := c.s.Flush(ctx); err != nil {
 		return err
 	}
-	return c.s.withConsumers(func(offsets consumerOffsets) error {
-		offsets[c.key] = c.next
-		return nil
-	})
+	return c.s.withConsumers(func(*consumers) error { return c.s.setConsumer(consumerRow{c.key, c.next}) })
 }
 
 // Remove deletes the offset of the consumer, so that it no longer holds [Store.Trim] and retention back.
 func (c *Consumer) Remove() error {
-	return c.s.withConsumers(func(offsets consumerOffsets) error {
-		delete(offsets, c.key)
-		return nil
-	})
+	return c.s.withConsumers(func(*consumers) error { return c.s.setConsumer(consumerRow{c.key, removedConsumer}) })
 }

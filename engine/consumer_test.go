@@ -144,7 +144,7 @@ func TestConsumerSkipsNothingSilently(t *testing.T) {
 // Proves that an offset beyond its queue hides no new message, and that a corrupt file stops only consumers and Trim.
 func TestConsumersFile(t *testing.T) {
 	withSample(t, func(t *testing.T, sm *sample) {
-		require.NoError(t, consumerOffsets{{"c", "T", 0}: 151}.save(sm.stopped, "/s"))
+		require.NoError(t, consumerOffsets{{"c", "T", 0}: 151}.save(sm.stopped, "/s", 0))
 		o, _ := healing(sm.stopped)
 		s := open(t, o)
 		mustAppend(t, s, record("T", 0, nil, "k"))
@@ -171,4 +171,38 @@ func TestAppendMessageHasChecksum(t *testing.T) {
 	defer s.Close()
 	flipBit(t, heap, int64(strings.Index(string(logBytes(t, heap, 0, s.Max())), "amount")))
 	require.ErrorAs(t, errOf(mustConsumer(t, s, "c", "T").Next(t.Context())), new(*UnreadableError))
+}
+
+// Proves that a torn last line of the journal costs only that commit,
+// that corruption before it is reported, and that the journal of an older file does not count.
+func TestConsumerJournal(t *testing.T) {
+	disk := vfstest.NewHeap()
+	require.NoError(t, disk.MkdirAll("/s", 0o700))
+	const name = "/s/" + consumerJournalName
+	j := consumerJournal{id: 7}
+	a, b := consumerKey{"a b\n", "T", 0}, consumerKey{"b", "T", 0}
+	for _, row := range []consumerRow{{a, 1}, {b, 2}, {b, removedConsumer}, {a, 3}} {
+		require.NoError(t, j.append(disk, "/s", row))
+	}
+	require.Less(t, j.size, int64(4*100))
+	replay := func(id uint64) (consumerOffsets, error) {
+		offsets := consumerOffsets{}
+		j = consumerJournal{id: id}
+		return offsets, j.replay(disk, "/s", offsets)
+	}
+	requireOffsets := func(id uint64, want consumerOffsets) {
+		got, err := replay(id)
+		require.NoError(t, err)
+		require.Equal(t, want, got)
+	}
+	requireOffsets(9, consumerOffsets{})
+	requireOffsets(7, consumerOffsets{a: 3})
+
+	enginetest.Overwrite(t, disk, name, j.size-5, make([]byte, 5))
+	requireOffsets(7, consumerOffsets{a: 1})
+	require.NoError(t, j.append(disk, "/s", consumerRow{b, 4}))
+	requireOffsets(7, consumerOffsets{a: 1, b: 4})
+
+	enginetest.Overwrite(t, disk, name, 20, []byte("#"))
+	require.True(t, IsDamage(errOf(replay(7))))
 }

@@ -279,6 +279,7 @@ func (s *Store) Close() error {
 	s.group.Cancel()
 	s.err = errors.Join(s.err, s.group.Wait())
 	s.changing.Lock()
+	s.closeConsumers()
 	if s.err == nil && !s.o.DispatchDisabled {
 		s.err = s.disp.finish()
 	}

@@ -11,8 +11,8 @@ import (
 // keeps its messages, and with them all later segments. The segment in use stays, and so do those of a [Hold].
 // Trim also works if retention is disabled.
 func (s *Store) Trim(ctx context.Context) error {
-	return s.withConsumers(func(offsets consumerOffsets) error {
-		end, err := s.consumedUntil(offsets)
+	return s.withConsumers(func(c *consumers) error {
+		end, err := s.consumedUntil(c.offsets)
 		if err != nil || end < s.log.SegmentEnd(s.Min()) {
 			return err
 		}

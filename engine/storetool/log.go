@@ -402,6 +402,7 @@ func lastNonZero(f vfs.File, from, to int64) (int64, error) {
 
 // eachData calls visit with the bytes that a file has in [from, to), piece by piece. It skips holes.
 func eachData(f vfs.File, from, to int64, visit func(off int64, b []byte) error) error {
+	to = vfs.DataEnd(f, from, to)
 	buf := make([]byte, min(readAhead, max(to-from, 0)))
 	for off := nextData(f, from, to); off < to; off = nextData(f, off, to) {
 		n, err := f.ReadAt(buf[:min(int64(len(buf)), to-off)], off)

@@ -53,6 +53,7 @@ func (s *Store) RetentionTime() time.Time {
 
 // AddCopy appends a copy of a record that is not in the log.
 func (r *ReadResult) AddCopy(rec []byte) {
+	r.admit(len(rec))
 	b := r.room(len(rec))
 	copy(b, rec)
 	r.add(b)

@@ -143,6 +143,9 @@ type Options struct {
 	Replicas func() []Replica
 	// Archive has the older part of the log; nil: nothing has.
 	Archive Archive
+	// Reserve is called before a read takes a record of more than 64 KiB, once for each result, and may wait for the memory.
+	// The result calls release when it is released. A read with ReadQuery.Borrow does without. nil: nothing is called.
+	Reserve func(bytes int) (release func())
 	// Unreachable returns an error if a copy that this node cannot read may have pos, such as an archive that is switched
 	// off. Corrupt records there are not given up. nil: there is no such copy.
 	Unreachable func(pos int64) error

@@ -68,8 +68,8 @@ func (s *Store) Read(r *ReadResult, query *ReadQuery) (err error) {
 	if query.Borrow {
 		err = s.readBorrowed(r, query)
 	} else {
-		defer r.loan.Reset() // the records are copies
-		err = s.readQueue(r, query)
+		r.reserve = s.o.Reserve
+		err = s.readCopies(r, query)
 	}
 	if s.closed.Load() {
 		// The read may have passed over the records of closed files as expired.
@@ -79,6 +79,12 @@ func (s *Store) Read(r *ReadResult, query *ReadQuery) (err error) {
 		return ErrClosed
 	}
 	return err
+}
+
+// readCopies is Read without query.Borrow.
+func (s *Store) readCopies(r *ReadResult, query *ReadQuery) error {
+	defer r.loan.Reset()
+	return s.readQueue(r, query)
 }
 
 func (s *Store) readQueue(r *ReadResult, query *ReadQuery) error {
@@ -302,6 +308,7 @@ func (s *Store) takeEntries(
 			return true, nil
 		}
 
+		r.admit(int(e.Size))
 		if maps && i >= loaded {
 			loaded = i + s.loadRecords(r, q, query, entries[i:])
 		}

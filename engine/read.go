@@ -70,6 +70,16 @@ type ReadResult struct {
 
 	ahead    []byte // records that were read together and are not verified yet; part of a pooled buffer
 	aheadPos int64
+
+	reserve  func(bytes int) (release func()) // Options.Reserve, if it applies
+	reserved func()
+}
+
+// admit is called before r takes a record of n bytes. Those after the first large one are bounded by the query.
+func (r *ReadResult) admit(n int) {
+	if n > readBufferBytes && r.reserve != nil && r.reserved == nil {
+		r.reserved = r.reserve(n)
+	}
 }
 
 // Count returns the number of records.
@@ -112,6 +122,9 @@ func (r *ReadResult) Release() {
 	r.loan.Reset()
 	for _, b := range r.pooled {
 		putReadBuffer(b)
+	}
+	if r.reserved != nil {
+		r.reserved()
 	}
 
 	clear(r.pieces)
@@ -334,7 +347,7 @@ func (r *ReadResult) drop() {
 // Lookup reads the one record at pos. The result must be released, also after an error.
 func (s *Store) Lookup(pos int64) (_ *ReadResult, err error) {
 	defer s.endRead(&err)
-	r := &ReadResult{LastPos: pos}
+	r := &ReadResult{LastPos: pos, reserve: s.o.Reserve}
 	if s.closed.Load() {
 		return r, ErrClosed
 	}
@@ -377,6 +390,7 @@ func (s *Store) addAt(r *ReadResult, pos int64) (int, error) {
 		return len(head), fmt.Errorf("record at %d: %w", pos, ErrNotFound)
 	}
 
+	r.admit(n)
 	err := s.addRange(r, queue.Slot{}, pos, n, fromFile)
 	// Bytes in the body of a message may look like a record that extends over the messages after it, and the reader may
 	// have no right to those.
@@ -481,8 +495,9 @@ func (s *Store) storeTime(at queue.Slot, e format.CQEntry) (int64, error) {
 	if e.IsFiller() || e.Offset < s.Min() {
 		return 0, ErrOffsetTooSmall
 	}
-	r := &ReadResult{}
+	r := &ReadResult{reserve: s.o.Reserve}
 	defer r.Release()
+	r.admit(int(e.Size))
 	if err := s.addRepaired(r, at, e, fromFile); err != nil {
 		if disk.IsLoss(err) {
 			err = s.unreadable(at.Q, at.Offset, err)

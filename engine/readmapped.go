@@ -40,7 +40,7 @@ func (s *Store) readBorrowed(r *ReadResult, query *ReadQuery) error {
 		copied := *query
 		copied.Borrow = false
 		r.Release()
-		err = s.Read(r, &copied)
+		err = s.readCopies(r, &copied)
 	}
 	r.releaseFiles()
 	return err
@@ -67,14 +67,14 @@ func (s *Store) loadRecords(r *ReadResult, q *queue.ConsumeQueue, query *ReadQue
 
 	if end, dense := denseUntil(q, r.NextOffset, now, n); dense {
 		last := now[len(now)-1]
-		s.loadSpans(&r.loan, now, logmap.Ahead(nextRoom[:0], last.End, min(end, s.log.SegmentEnd(last.Pos))))
+		s.loadSpans(&r.loan, now, logmap.Ahead(nextRoom[:0], last.End, min(end, s.log.SegmentEnd(last.Pos))), end)
 		return n
 	}
 	var following [entriesAtOnce]format.CQEntry
 	k := max(n, min(query.MaxCount, entriesAtOnce))
 	k, _, _ = q.ReadStored(r.NextOffset+int64(n), following[:k]) // the next read gets the error
 	next, _ := s.spansInFiles(nextRoom[:0], query, following[:k], query.MaxCount, query.MaxBytes)
-	s.loadSpans(&r.loan, now, next)
+	s.loadSpans(&r.loan, now, next, 0)
 	return n
 }
 
@@ -124,12 +124,13 @@ func spanOf(e format.CQEntry) logmap.Span {
 	return logmap.Span{Pos: e.Offset, End: e.Offset + int64(e.Size)}
 }
 
-// loadSpans waits until the spans of now are in memory, and requests those of next.
-func (s *Store) loadSpans(loan *logmap.Loan, now, next []logmap.Span) {
+// loadSpans waits until the spans of now are in memory, and requests those of next. A dense reader passes the position up to which it
+// will read. It streams while that is far, which also keeps large folios away from the end of the log, where each sync would write one.
+func (s *Store) loadSpans(loan *logmap.Loan, now, next []logmap.Span, until int64) {
 	s.log.Pages.Reading(now[0].Pos)
 	readSlots <- struct{}{}
 	defer func() { <-readSlots }()
-	s.mapped.Load(loan, now, next)
+	s.mapped.Load(loan, now, next, until-now[len(now)-1].End > logmap.StreamBytes)
 }
 
 // addMapped adds the record of an entry if it is loaded and sound, and reports whether query.Accept wants it. It leaves
@@ -215,7 +216,7 @@ func (s *Store) mapRaw(pos int64, limit int, upto Upto, verify bool) *RawResult 
 		span = logmap.Span{Pos: max(pos-verifyMargin, m.Start()), End: min(pos+n+verifyMargin, last)}
 	}
 	r := &RawResult{Cold: true}
-	s.loadSpans(&r.read.loan, []logmap.Span{span}, logmap.Ahead(nil, span.End, last))
+	s.loadSpans(&r.read.loan, []logmap.Span{span}, logmap.Ahead(nil, span.End, last), written)
 
 	var err error
 	read := r.read.loan.Read(span, func(b []byte) {

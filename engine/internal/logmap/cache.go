@@ -45,6 +45,9 @@ type Segment interface {
 type window struct {
 	file       Segment
 	start, end int64 // in the log
+	key        windowKey
+	streams    bool                                  // its loads read ahead by themselves
+	asked      [windowBytes / stepBytes]atomic.Int64 // when each step was last looked at, in Unix ns
 	idle       atomic.Int32
 	// The pages that were requested last, with their read-ahead. Readers may mix their values, which costs only time.
 	requestedFrom, requestedTo atomic.Int64
@@ -84,6 +87,7 @@ func (w *window) takes(s Span) bool {
 type windowKey struct {
 	file  Segment
 	start int64
+	dense bool // the kernel reads ahead for a whole mapping or not at all, so dense readers have their own
 }
 
 // Cache has the mappings of one log. Safe for concurrent use.
@@ -106,7 +110,7 @@ func (c *Cache) Bytes() int64 {
 
 // windowAt returns the window for records that begin at pos, or nil. A full cache evicts nothing here: readers that
 // are spread over more windows than fit would map and unmap for every record, which costs more than pread.
-func (c *Cache) windowAt(pos int64) *window {
+func (c *Cache) windowAt(pos int64, dense bool) *window {
 	m := c.Acquire(pos)
 	if m == nil {
 		return nil
@@ -117,7 +121,8 @@ func (c *Cache) windowAt(pos int64) *window {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if w := c.windows[windowKey{m, start}]; w != nil {
+	key := windowKey{m, start, dense}
+	if w := c.windows[key]; w != nil {
 		return w
 	}
 	if c.changing[m] > 0 || c.bytes+size > MaxBytes || len(c.windows) == maxWindows {
@@ -130,8 +135,8 @@ func (c *Cache) windowAt(pos int64) *window {
 	if c.windows == nil {
 		c.windows = map[windowKey]*window{}
 	}
-	w := &window{file: m, start: start, end: start + size, view: view}
-	c.windows[windowKey{m, start}] = w
+	w := &window{file: m, start: start, end: start + size, view: view, key: key, streams: dense && view.Stream()}
+	c.windows[key] = w
 	c.bytes += size
 	return w
 }
@@ -161,7 +166,7 @@ func (c *Cache) revoke(w *window) {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.windows, windowKey{w.file, w.start})
+	delete(c.windows, w.key)
 	c.bytes -= w.end - w.start
 }
 

@@ -70,12 +70,19 @@ func (l *Loan) Empty() bool { return len(l.parts) == 0 }
 
 // Load adds the spans of now to l, as far as they can be mapped and read, and waits until they are in memory. If pages
 // are missing it requests all of them together, and those of next as well.
-func (c *Cache) Load(l *Loan, now, next []Span) {
+// With stream the system may read up to [StreamBytes] around them instead.
+func (c *Cache) Load(l *Loan, now, next []Span, stream bool) {
 	begin := len(l.parts)
-	c.plan(l, now)
+	c.plan(l, now, stream)
 	end, extents := len(l.parts), len(l.extents)
-	c.plan(l, next)
-	if parts := l.parts[begin:]; len(parts) > 0 && l.missing(parts[0], parts[len(parts)-1]) {
+	streams := end > begin && l.parts[begin].w.streams
+	if streams {
+		last := l.parts[end-1]
+		c.prefetch(last.w, last.w.start+l.extents[last.end-1].From)
+	} else {
+		c.plan(l, next, stream)
+	}
+	if parts := l.parts[begin:]; len(parts) > 0 && !streams && l.missing(parts[0], parts[len(parts)-1]) {
 		for _, p := range parts {
 			if p.w.enter() {
 				p.w.view.Request(l.extents[p.first:p.end])
@@ -93,11 +100,11 @@ func (c *Cache) Load(l *Loan, now, next []Span) {
 }
 
 // plan adds parts for the spans to l, without loading them.
-func (c *Cache) plan(l *Loan, spans []Span) {
+func (c *Cache) plan(l *Loan, spans []Span, stream bool) {
 	var w *window
 	for _, s := range spans {
 		if w == nil || !w.takes(s) {
-			if w = c.windowAt(s.Pos); w == nil || !w.takes(s) {
+			if w = c.windowAt(s.Pos, stream); w == nil || !w.takes(s) {
 				w = nil
 				continue
 			}

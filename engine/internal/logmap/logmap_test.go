@@ -45,7 +45,7 @@ func endless(t *testing.T, size int64) (*Cache, *vfstest.Faulty) {
 
 func borrow(c *Cache, pos, n int64) (l *Loan, ok bool) {
 	l = &Loan{}
-	c.Load(l, []Span{{pos, pos + n}}, nil)
+	c.Load(l, []Span{{pos, pos + n}}, nil, false)
 	return l, l.Read(Span{pos, pos + n}, func([]byte) {})
 }
 

@@ -19,6 +19,9 @@ type View interface {
 	Resident(off int64) bool
 	// Request starts to read the pages of all extents, and no others.
 	Request(extents []Extent)
+	// Stream has each Load read ahead by itself, for a reader that needs most of the bytes. The kernel then takes large folios, which cost
+	// a sixth of the CPU time of Request. It reports whether the system can.
+	Stream() bool
 	// Load waits, in a system call, until the pages of all extents are in memory.
 	Load(extents []Extent) error
 	// Unload removes pages from the page tables, so that [File.DropCache] can release them.

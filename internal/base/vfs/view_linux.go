@@ -21,6 +21,8 @@ func (f *osFile) View(off, n int64) (View, error) {
 	return newView(f, off, mm), nil
 }
 
+func (v *osView) Stream() bool { return unix.Madvise(v.mm, unix.MADV_NORMAL) == nil }
+
 func (v *osView) Resident(off int64) bool {
 	return v.allResident(Extent{off, off + 1})
 }

@@ -28,8 +28,10 @@ func (f *heapFile) View(off, n int64) (vfs.View, error) {
 	return &heapView{f: f, off: off, bytes: b, free: free}, nil
 }
 
-func (v *heapView) Bytes() []byte        { return v.bytes }
-func (v *heapView) Resident(int64) bool  { return false }
+func (v *heapView) Bytes() []byte       { return v.bytes }
+func (v *heapView) Resident(int64) bool { return false }
+func (v *heapView) Stream() bool        { return false }
+
 func (v *heapView) Request([]vfs.Extent) {}
 func (v *heapView) Unload(vfs.Extent)    {}
 func (v *heapView) Close() error         { return v.free() }

@@ -480,12 +480,20 @@ func (a *Admin) CloneOffsets(ctx context.Context, from, to, topic string) error 
 
 	// One offset cannot describe a group that acknowledges in any order, so its brokers make the copy.
 	byBroker := map[string]MessageQueue{}
+	var pulled []MessageQueue
 	for q, have := range stats.OffsetTable {
 		if have.Mode != "" {
 			byBroker[q.BrokerName] = q
-		} else if err := a.SetOffset(ctx, to, q, have.ConsumerOffset); err != nil {
-			return err
+		} else {
+			pulled = append(pulled, q)
 		}
+	}
+	// Requests that come together share a write of the broker's offsets.
+	err = everyQueue(ctx, pulled, func(ctx context.Context, q MessageQueue) error {
+		return a.SetOffset(ctx, to, q, stats.OffsetTable[q].ConsumerOffset)
+	})
+	if err != nil {
+		return err
 	}
 	for _, q := range byBroker {
 		if err := a.cloneAt(ctx, from, to, q); err != nil {

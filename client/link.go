@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -153,8 +154,27 @@ func inParallel[T any](ctx context.Context, items []T, f func(T) error) error {
 		})
 	}
 	_ = g.Wait() // the errors are in errs
+	return summarize(errs)
+}
+
+// shownErrors is the number of errors in the text of a summary.
+const shownErrors = 3
+
+// summary is errors.Join with a text that does not grow with their number.
+type summary []error
+
+func summarize(errs []error) error {
+	if errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil }); len(errs) > shownErrors {
+		return summary(errs)
+	}
 	return errors.Join(errs...)
 }
+
+func (s summary) Error() string {
+	return fmt.Sprintf("%v\nand %d more", errors.Join(s[:shownErrors]...), len(s)-shownErrors)
+}
+
+func (s summary) Unwrap() []error { return s }
 
 // eachBroker calls f with the queues of each broker, side by side.
 func eachBroker(ctx context.Context, queues []MessageQueue, f func(brokerName string, queues []MessageQueue) error) error {

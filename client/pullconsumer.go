@@ -105,7 +105,9 @@ type PullConsumer struct {
 	filled   []*fetch // those that have messages for Poll, in the order of their turns
 	polled   []*fetch // those with messages that Poll has returned and that are not finished
 	subs     map[string]*subscription
-	assigned bool // Assign was called
+	brokers  map[string]bool // those of the subscribed topics, by name
+	beat     *time.Timer     // see beatAfter; may be nil
+	assigned bool            // Assign was called
 	closed   bool
 }
 
@@ -135,14 +137,15 @@ func (c *Client) NewPullConsumer(o PullConsumerOptions) (*PullConsumer, error) {
 	}
 
 	p := &PullConsumer{
-		c:      c,
-		opt:    o,
-		store:  newBrokerOffsets(c, o.Group),
-		ready:  make(chan struct{}, 1),
-		wake:   make(chan struct{}, 1),
-		queues: map[MessageQueue]*fetch{},
-		subs:   map[string]*subscription{},
-		since:  time.Now(),
+		c:       c,
+		opt:     o,
+		store:   newBrokerOffsets(c, o.Group),
+		ready:   make(chan struct{}, 1),
+		wake:    make(chan struct{}, 1),
+		queues:  map[MessageQueue]*fetch{},
+		subs:    map[string]*subscription{},
+		brokers: map[string]bool{},
+		since:   time.Now(),
 
 		balancing: newGate(),
 	}
@@ -218,7 +221,7 @@ func (p *PullConsumer) Subscribe(ctx context.Context, topic string, e Expression
 	// Check first, so that an expression which brokers refuse does not replace one that works.
 	// A topic without a route may still be created: each rebalance looks for it again.
 	s := newSubscription(topic, e, time.Now())
-	_, err = p.c.route(ctx, topic)
+	route, err := p.c.route(ctx, topic)
 	if err != nil && !errors.Is(err, ErrNoRoute) {
 		return err
 	}
@@ -226,19 +229,22 @@ func (p *PullConsumer) Subscribe(ctx context.Context, topic string, e Expression
 		return err
 	}
 	first := p.starts.open(topic)
-	if err := p.install(topic, s); err != nil {
+	urgent, err := p.install(topic, s, route)
+	if err != nil {
 		return err
 	}
 
 	// Heartbeat first: a rebalance shares the queues among the members that are registered at the broker.
-	p.c.heartbeat(ctx)
+	if urgent {
+		p.c.heartbeat(ctx)
+	}
 	if first {
 		p.starts.fix(ctx, topic)
 	}
 
 	taken := make(chan struct{})
 	started := p.group.TryGo("rebalance", func(ctx context.Context) error {
-		if p.rebalance(ctx) != nil {
+		if p.takeShare(ctx, s, topic) != nil {
 			p.rebalanceSoon()
 		}
 		close(taken)
@@ -265,23 +271,65 @@ func (p *PullConsumer) maySubscribe() error {
 	return nil
 }
 
-// install makes s the subscription of its topic, also in the queues that are being read.
-func (p *PullConsumer) install(topic string, s *subscription) error {
+// A heartbeat has all subscriptions, and pulls carry their own. So beyond fewTopics, calls of Subscribe in a row share the one that
+// follows the last of them after beatAfter.
+const (
+	fewTopics = 8
+	beatAfter = 100 * time.Millisecond
+)
+
+// install makes s the subscription of its topic, also in the queues that are being read. It reports whether the caller has to send
+// a heartbeat. route may be nil.
+func (p *PullConsumer) install(topic string, s *subscription, route *topicRoute) (urgent bool, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := p.maySubscribe(); err != nil {
-		return err
+		return false, err
 	}
 
+	replaces := p.subs[topic] != nil
 	p.subs[topic] = s
-	for q, f := range p.queues {
-		if q.Topic == topic {
-			// Pull again what Poll has not returned: it was filtered by the old expression.
-			f.sub = s
-			f.seek(f.pos)
+	if replaces {
+		for q, f := range p.queues {
+			if q.Topic == topic {
+				// Pull again what Poll has not returned: it was filtered by the old expression.
+				f.sub = s
+				f.seek(f.pos)
+			}
 		}
 	}
-	return nil
+
+	urgent = replaces || len(p.subs) <= fewTopics
+	if route != nil {
+		for _, b := range route.data.BrokerDatas {
+			urgent = urgent || !p.brokers[b.BrokerName]
+			p.brokers[b.BrokerName] = true
+		}
+	}
+	switch {
+	case urgent:
+	case p.beat == nil:
+		p.beat = time.AfterFunc(beatAfter, p.c.heartbeatSoon)
+	default:
+		p.beat.Reset(beatAfter)
+	}
+	return urgent, nil
+}
+
+// takeShare begins to read the consumer's share of a topic that it has just subscribed to.
+func (p *PullConsumer) takeShare(ctx context.Context, s *subscription, topic string) error {
+	if err := p.balancing.enter(ctx); err != nil {
+		return err
+	}
+	defer p.balancing.leave()
+	mine, err := p.c.share(ctx, p.opt.Group, topic, Clustering, p.opt.Allocate)
+	if errors.Is(err, ErrNoRoute) {
+		return nil
+	}
+	p.mu.Lock()
+	mine = slices.DeleteFunc(slices.Clone(mine), func(q MessageQueue) bool { return p.queues[q] != nil })
+	p.mu.Unlock()
+	return errors.Join(err, p.take(ctx, mine, func(MessageQueue) *subscription { return s }))
 }
 
 // Poll returns messages that follow those it returned before, at least one, in order within each queue.
@@ -547,9 +595,11 @@ func (p *PullConsumer) setQueues(
 // take begins to read queues. One whose start offset cannot be read does not keep the others from starting.
 func (p *PullConsumer) take(ctx context.Context, queues []MessageQueue, sub func(MessageQueue) *subscription) error {
 	each := p.c.tryQueues
-	if len(p.subscriptions()) == 0 {
+	p.mu.Lock()
+	if p.assigned {
 		each = everyQueue // no rebalance follows an Assign
 	}
+	p.mu.Unlock()
 	return each(ctx, queues, func(ctx context.Context, q MessageQueue) error {
 		start, stored, err := p.starts.at(ctx, q)
 		if err != nil {
@@ -755,22 +805,26 @@ func (p *PullConsumer) rebalance(ctx context.Context) error {
 
 	var want []MessageQueue
 	var errs []error
+	kept := map[string]bool{} // these topics keep their queues, and the others are rebalanced all the same
 	for topic := range subs {
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
 		mine, err := p.c.share(ctx, p.opt.Group, topic, Clustering, p.opt.Allocate)
 		if errors.Is(err, ErrNoRoute) {
 			continue
 		}
 		if err != nil {
-			// This topic keeps its queues, and the others are rebalanced all the same.
 			errs = append(errs, err)
-			mine = slices.DeleteFunc(p.Assigned(), func(q MessageQueue) bool { return q.Topic != topic })
+			kept[topic] = true
 		}
 		want = append(want, mine...)
 	}
+	want = append(want, slices.DeleteFunc(p.Assigned(), func(q MessageQueue) bool { return !kept[q.Topic] })...)
 	err := p.setQueues(ctx, want, func(q MessageQueue) *subscription {
 		return subs[q.Topic]
 	})
-	return errors.Join(append(errs, err)...)
+	return summarize(append(errs, err))
 }
 
 func (p *PullConsumer) topics() []string {

@@ -442,6 +442,11 @@ func (p *PushConsumer) rebalance(ctx context.Context) (settled bool) {
 		return subs[q.Topic] == nil
 	})
 
+	// Only a rebalance adds queues, so the list stays complete.
+	has := map[string][]MessageQueue{}
+	for _, q := range p.assigned() {
+		has[q.Topic] = append(has[q.Topic], q)
+	}
 	for topic, sub := range subs {
 		want, err := p.c.share(ctx, p.opt.Group, topic, p.opt.Model, p.opt.Allocate)
 		if err != nil {
@@ -453,9 +458,12 @@ func (p *PushConsumer) rebalance(ctx context.Context) (settled bool) {
 			}
 			continue
 		}
-		p.release(func(q MessageQueue) bool {
-			return q.Topic == topic && !slices.Contains(want, q)
-		})
+		wanted := slices.SortedFunc(slices.Values(want), MessageQueue.Compare)
+		for _, q := range has[topic] {
+			if _, found := slices.BinarySearchFunc(wanted, q, MessageQueue.Compare); !found {
+				p.drop(q)
+			}
+		}
 		p.tasks.setQueues(topic, len(want))
 		if !p.claim(ctx, sub, want) {
 			settled = false

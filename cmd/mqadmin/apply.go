@@ -18,7 +18,6 @@ import (
 	"rmq/internal/base/run"
 	"rmq/internal/broker"
 	"rmq/internal/front/overview"
-	"rmq/internal/server/attribute"
 	"rmq/internal/server/quota"
 	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
@@ -332,66 +331,6 @@ func retentionLimit(ctx context.Context, t *tool, addr string) (int64, error) {
 		return hours, nil
 	}
 	return math.MaxInt64, nil
-}
-
-func (d *declared) applyGroups(ctx context.Context, t *tool, addr string) error {
-	for _, g := range d.Groups {
-		args := []string{"-b", addr, "-g", g.Name, "--attributes", attribute.Format(g.Attributes)}
-		if g.Ordered != nil {
-			args = append(args, "-o", strconv.FormatBool(*g.Ordered))
-		}
-		if g.Retries != nil {
-			args = append(args, "-r", strconv.Itoa(*g.Retries))
-		}
-		if err := t.call(ctx, updateSubGroup, args...); err != nil {
-			return fmt.Errorf("consumer group %s: %w", g.Name, err)
-		}
-	}
-	return nil
-}
-
-// applyTopics gives the broker at addr the declared topics. here is what it had before, and all what each broker had.
-func (d *declared) applyTopics(ctx context.Context, t *tool, addr string, here *metadata, all []metadata) error {
-	for _, topic := range d.Topics {
-		pinned := slices.ContainsFunc(all, func(m metadata) bool { return keepsOrder(m.Topics[topic.Name]) })
-		if pinned && here.Topics[topic.Name] == nil {
-			continue
-		}
-
-		args := []string{"-b", addr, "-t", topic.Name}
-		if topic.Queues != nil {
-			args = append(args, "-r", strconv.Itoa(*topic.Queues), "-w", strconv.Itoa(*topic.Queues))
-		}
-		// Fewer queues to read would hide the messages in the others.
-		if old := here.Topics[topic.Name]; old != nil && topic.Queues != nil && *topic.Queues < int(old.ReadQueueNums) {
-			args = append(args, "-r", strconv.Itoa(int(old.ReadQueueNums)))
-		}
-		changes, err := topic.changesAt(ctx, t, addr)
-		if err == nil {
-			err = t.call(ctx, updateTopic, append(args, "-a", changes)...)
-		}
-		if err != nil {
-			return fmt.Errorf("topic %s: %w", topic.Name, err)
-		}
-	}
-	return nil
-}
-
-// changesAt returns the attributes that the topic lacks at addr, as updateTopic takes them. A broker rejects an
-// unchangeable attribute for an existing topic even if its value stays.
-func (x *declaredTopic) changesAt(ctx context.Context, t *tool, addr string) (string, error) {
-	if len(x.Attributes) == 0 {
-		return "", nil
-	}
-	current, err := topicSettings.at(ctx, t, addr, x.Name)
-	if err != nil {
-		return "", err
-	}
-	changes := maps.Clone(x.Attributes)
-	if old := current[x.Name]; old != nil {
-		maps.DeleteFunc(changes, func(key, value string) bool { return old.Attributes[key] == value })
-	}
-	return attribute.Format(changes), nil
 }
 
 // keepsOrder reports whether producers choose the queue of this topic by a key. One more broker would give the keys other

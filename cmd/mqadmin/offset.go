@@ -199,10 +199,12 @@ func resetOffsetByTimeOld(f *flags) action {
 				*group, *topic, client.ErrNotFound)
 		}
 
-		rows := []rollbackRow{}
-		for _, q := range sortedQueues(stats.OffsetTable) {
+		queues := sortedQueues(stats.OffsetTable)
+		rows := make([]rollbackRow, len(queues))
+		done, err := together(ctx, len(queues), func(ctx context.Context, i int) (err error) {
+			q, r := queues[i], &rows[i]
 			o := stats.OffsetTable[q]
-			r := rollbackRow{
+			*r = rollbackRow{
 				Broker:   q.BrokerName,
 				Queue:    q.QueueID,
 				BrokerAt: o.BrokerOffset,
@@ -212,22 +214,22 @@ func resetOffsetByTimeOld(f *flags) action {
 			}
 			if !when.IsZero() {
 				if r.TimeAt, err = t.client().OffsetAt(ctx, q, when); err != nil {
-					return rows, err
+					return err
 				}
 			}
 			if !*force && o.Mode != "" {
 				// GroupAt is no position, so it cannot decide the direction.
-				return rows, usage("consumer group %s pops: use resetOffsetByTime with -f false", *group)
+				return usage("consumer group %s pops: use resetOffsetByTime with -f false", *group)
 			}
 			if *force || r.TimeAt <= r.GroupAt {
 				if err := t.admin.SetOffset(ctx, *group, q, r.TimeAt); err != nil {
-					return rows, err
+					return err
 				}
 				r.Now = r.TimeAt
 			}
-			rows = append(rows, r)
-		}
-		return rows, nil
+			return nil
+		})
+		return rows[:done], err
 	}
 }
 

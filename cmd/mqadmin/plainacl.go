@@ -129,7 +129,8 @@ func importACL(f *flags) action {
 			if err := checkExisting(ctx, t, addr, users); err != nil {
 				return err
 			}
-			for i, u := range users {
+			_, err := together(ctx, len(users), func(ctx context.Context, i int) error {
+				u := users[i]
 				userHeader := &codec.UserHeader{Username: u.Username}
 				err := t.ask(ctx, addr, codec.RequestAuthCreateUser, userHeader, &u, nil)
 				if err != nil {
@@ -138,8 +139,9 @@ func importACL(f *flags) action {
 				if err := replacePolicies(ctx, t, addr, acls[i]); err != nil {
 					return fmt.Errorf("policies of %s: %w", u.Username, err)
 				}
-			}
-			return nil
+				return nil
+			})
+			return err
 		})
 		r, ok := res.(*report)
 		if !ok {

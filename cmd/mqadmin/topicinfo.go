@@ -7,10 +7,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync/atomic"
 
 	"rmq/client"
-	"rmq/internal/base/run"
 	"rmq/internal/front/diagnose"
 	"rmq/internal/wire/codec"
 	"rmq/message"
@@ -101,36 +99,12 @@ func eachTopic[T any](
 	}
 	topics := slices.Sorted(maps.Keys(at))
 
-	// Each worker takes the next index and writes only that slot of rows and errs, so they need no lock.
-	const atOnce = 64
 	rows := make([][]T, len(topics))
-	errs := make([]error, len(topics))
-	var next atomic.Int64
-	take := func() int64 {
-		return next.Add(1) - 1
-	}
-	round := run.New(ctx, "topics")
-	for range min(atOnce, len(topics)) {
-		round.Go("topic", func(ctx context.Context) error {
-			for i := take(); i < int64(len(topics)); i = take() {
-				rows[i], errs[i] = f(ctx, topics[i], at[topics[i]])
-				if errs[i] != nil {
-					break
-				}
-			}
-			return nil //nolint:nilerr // errs has it
-		})
-	}
-	_ = round.Wait() // the errors are in errs
-
-	all := []T{}
-	for i := range topics {
-		if errs[i] != nil {
-			return all, errs[i]
-		}
-		all = append(all, rows[i]...)
-	}
-	return all, ctx.Err()
+	done, err := together(ctx, len(topics), func(ctx context.Context, i int) (err error) {
+		rows[i], err = f(ctx, topics[i], at[topics[i]])
+		return err
+	})
+	return append([]T{}, slices.Concat(rows[:done]...)...), cmp.Or(err, ctx.Err())
 }
 
 // anyAddr returns the address of the master of b, or of a slave if there is no master.

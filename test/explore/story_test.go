@@ -65,11 +65,14 @@ func play(t *testing.T, s story, next func(w *world) *event) (took time.Duration
 	var playing atomic.Pointer[world]
 	watch := time.AfterFunc(hangs, func() {
 		stacks := make([]byte, 16<<20)
-		for stack := range strings.SplitSeq(string(stacks[:runtime.Stack(stacks, true)]), "\n\n") {
-			if strings.Contains(stack, "synctest bubble") && !strings.Contains(stack, "(durable)") {
-				fmt.Fprintln(os.Stderr, stack) // only these stop the clock
-			}
+		all := strings.Split(string(stacks[:runtime.Stack(stacks, true)]), "\n\n")
+		stopping := slices.DeleteFunc(slices.Clone(all), func(stack string) bool { // only these stop the clock
+			return !strings.Contains(stack, "synctest bubble") || strings.Contains(stack, "(durable)")
+		})
+		if len(stopping) == 0 {
+			stopping = all
 		}
+		fmt.Fprintln(os.Stderr, strings.Join(stopping, "\n\n"))
 		if w := playing.Load(); w != nil {
 			fmt.Fprintln(os.Stderr, w.log.String()) // it names the events
 		}

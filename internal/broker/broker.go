@@ -106,6 +106,7 @@ type Broker struct {
 	pull     *pull.Service
 	slave    *slave.Service
 	produce  *produce.Service
+	budget   *budget.Service
 	progress *progress.Service
 	reconfig *reconfig.Service
 	storage  *storage.Service
@@ -182,7 +183,7 @@ func assemble(o Options) *Broker {
 	b.pull = add(b, pull.New(e, l, s, b.mux, b.meta, b.clients))
 	b.slave = add(b, slave.New(e, l, s, b.tables, b.register, b.clients))
 	b.produce = add(b, produce.New(e, l, s, b.mux, b.meta, b.register, b.clients))
-	add(b, budget.New(e, s, b.produce.SendBytes.Load))
+	b.budget = add(b, budget.New(e, s, b.produce.SendBytes.Load, b.countState))
 	b.progress = add(b, progress.New(e, l, s, b.tables, b.meta, b.clients, b.pull))
 	b.reconfig = add(b, reconfig.New(e, l, s, b.mux, b.tables, b.meta, b.register, changes))
 	b.slave.Unfit = b.reconfig.Unfit
@@ -220,6 +221,13 @@ func (b *Broker) conditions() (all []health.Condition) {
 		all = append(all, f.Conditions()...)
 	}
 	return all
+}
+
+// countState counts the state of all features.
+func (b *Broker) countState(bill *memory.Bill) {
+	for _, f := range b.features {
+		f.Count(bill)
+	}
 }
 
 // describe adds the runtime information of all features.

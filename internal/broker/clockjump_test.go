@@ -227,10 +227,8 @@ func TestWaitWithFullProperties(t *testing.T) {
 	for key, waitsIn := range map[string]string{"DELAY": message.TopicSchedule, "TIMER_DELAY_SEC": message.TopicTimer} {
 		p.send(key, 0, "small", key, "1", "pad", "x")
 		p.dispatched()
-		rec, err := p.b.store.RecordAt(waitsIn, 0, 0)
+		small, err := p.b.store.HeadAt(waitsIn, 0, 0)
 		require.NoError(t, err)
-		var small message.Record
-		require.NoError(t, message.ParseRecord(rec, &small))
 		needed := message.AppendPropertiesWithout(message.Properties(nil), small.Properties, clockstep.Property, message.PropCRC)
 		p.send(key, 0, "full", key, "1", "pad", strings.Repeat("x", message.MaxPropertiesBytes-len(needed)))
 		clock.Pass(2 * time.Second)

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -49,13 +50,15 @@ func TestShortMemoryStopsGrowth(t *testing.T) {
 	require.NotEmpty(t, p.pop(popRequest("modest", "T", time.Hour, 0, "initMode=0")))
 
 	growth := map[string]func() *codec.Command{
-		"the new topic Sent":          func() *codec.Command { return sendRequest("Sent", 0, "m") },
-		"the new topic Made":          func() *codec.Command { return topicRequest("Made") },
-		"a new lite topic":            func() *codec.Command { return sendRequest(chats, 0, "m", message.PropLiteTopic, "new") },
-		"the new consumer group late": func() *codec.Command { return popRequest("late", "T", time.Hour, 0, "initMode=0") },
-		"consumer group hoarder":      func() *codec.Command { return popRequest("hoarder", "T", time.Hour, 0) },
+		"the new topic Sent":           func() *codec.Command { return sendRequest("Sent", 0, "m") },
+		"the new topic Made":           func() *codec.Command { return topicRequest("Made") },
+		"a new lite topic":             func() *codec.Command { return sendRequest(chats, 0, "m", message.PropLiteTopic, "new") },
+		"the new consumer group late":  func() *codec.Command { return popRequest("late", "T", time.Hour, 0, "initMode=0") },
+		"modest in the topic " + chats: func() *codec.Command { return pullRequest("modest", chats, 0, 0, "*", 0) },
+		"more queues of the topic T":   func() *codec.Command { return topicRequest("T", "writeQueueNums", "64") },
+		"consumer group hoarder":       func() *codec.Command { return popRequest("hoarder", "T", time.Hour, 0) },
 	}
-	b.Budget().SetState(80 << 20)
+	b.Budget().Charge(memory.Connection, 7000)
 	b.receive.Pops.CountOpen()
 	require.True(t, has(b, health.MemoryFull))
 	for what, req := range growth {
@@ -67,7 +70,7 @@ func TestShortMemoryStopsGrowth(t *testing.T) {
 	p.send("T", 0, "m")
 	require.NotEmpty(t, p.pop(popRequest("modest", "T", time.Hour, 0)))
 
-	b.Budget().SetState(0)
+	b.Budget().Charge(memory.Connection, -7000)
 	b.receive.Pops.CountOpen()
 	require.False(t, has(b, health.MemoryFull))
 	for what, req := range growth {
@@ -131,4 +134,68 @@ func TestScrapeInBlocks(t *testing.T) {
 		}
 	}
 	require.Greater(t, large, 2)
+}
+
+// Proves that each request for which the broker reads a large message waits for its memory, needs no second helping while it has
+// one, and returns it.
+func TestLargeRecordsWaitForMemory(t *testing.T) {
+	t.Parallel()
+	b, p := startSmall(t, "memoryLimit=128M", "mappedFileSizeCommitLog=64M", "maxMessageSize=4M")
+	records := b.Budget().Records
+	body := strings.Repeat("x", int(records.Limit()))
+	p.send("t", 0, body, "KEYS", "k")
+	first := p.await("t", 0, 0)
+	taken := p.pop(popRequest("g", "t", time.Hour, 0, "initMode=0"))
+	require.Len(t, taken, 1)
+	commit := ended(t, p.ask(half("t", body), nil), message.FlagCommit)
+	dead := codec.NewRequest(codec.RequestAckMessage)
+	codec.EncodeExt(dead, codec.AckMessageHeader{ConsumerGroup: "g", Topic: "t", ExtraInfo: taken[0].receipt, DeadLetter: true})
+
+	for _, c := range []struct {
+		name string
+		req  *codec.Command
+	}{
+		{"retry", sendBackRequest(&first, "g", 18)},
+		{"dead letter", sendBackRequest(&first, "g", -1)},
+		{"dead letter of a pop", dead},
+		{"commit", commit},
+		{"repeated commit", commit.Clone()},
+		{"view", request(codec.RequestViewMessageByID, "offset", fmt.Sprint(first.PhysicalOffset))},
+		{"query", request(codec.RequestQueryMessage, "topic", "t", "key", "k", "maxNum", "1", "beginTimestamp", "0", "endTimestamp", "9999999999999")},
+		{"search by time", request(codec.RequestSearchOffsetByTimestamp, "topic", "t", "queueId", "0", "timestamp", "1")},
+	} {
+		release := b.Budget().Reserve(int(records.Limit()))
+		done := make(chan error, 1)
+		go func() {
+			ctx, cancel := context.WithTimeout(t.Context(), 9*time.Second) // the budget ends a deadlock after 10 s
+			defer cancel()
+			resp, err := p.conn.Call(ctx, c.req)
+			if err == nil {
+				err = resp.Err()
+			}
+			done <- err
+		}()
+		until(t, c.name+" waits", records.Contended)
+		connect(t, b).send("small", 0, "others are served")
+		release()
+		require.NoError(t, <-done, c.name)
+		until(t, c.name+" has returned its memory", func() bool { return records.Used() == 0 })
+	}
+}
+
+// Proves that statistics make way for other state, those of idle groups first.
+func TestStatisticsGoFirst(t *testing.T) {
+	t.Parallel()
+	b, p := startSmall(t, "memoryLimit=128M")
+	p.send("T", 0, "m")
+	p.awaitAs("busy", "T", 0, 0)
+	b.env.Stats.Group([]byte("idle"), []byte("T"))
+	b.budget.Recount()
+	require.Equal(t, 2, b.env.Stats.Groups.Len())
+
+	b.Budget().Charge(memory.Connection, 4000)
+	b.budget.Recount()
+	_, kept := b.env.Stats.Groups.Get("T@busy")
+	require.True(t, kept)
+	require.Equal(t, 1, b.env.Stats.Groups.Len())
 }

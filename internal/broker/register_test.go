@@ -215,7 +215,7 @@ func TestOrderTablesDiffer(t *testing.T) {
 			var kv codec.KVTable
 			require.NoError(t, codec.DecodeBody([]byte(table), &kv))
 			before := b.Topics.DataVersion()
-			b.meta.ApplyOrder(t.Context(), kv.Table)
+			b.meta.ApplyOrder(kv.Table)
 			p.beat("c", "G", "W")
 			require.Equal(t, before, b.Topics.DataVersion())
 		}

@@ -264,17 +264,29 @@ func requestsPage(t *testing.T, shown map[string]*evidence) string {
 	return b.String()
 }
 
-// limitsPage returns the page with the table of shares as the code has it. The rest is written by hand.
+// limitsPage returns the page with the tables of shares and prices as the code has them. The rest is written by hand.
 func limitsPage(t *testing.T) string {
 	t.Helper()
-	const begin, end = "<!-- shares: written by make generate -->\n", "<!-- end of shares -->"
 	page, err := os.ReadFile("../../docs/reference/limits.md")
 	require.NoError(t, err)
-	before, rest, _ := strings.Cut(string(page), begin)
-	_, after, found := strings.Cut(rest, end)
-	require.True(t, found)
+	text := string(page)
+	fill := func(name string, head []string, rows [][]string) {
+		begin, end := "<!-- "+name+": written by make generate -->\n", "<!-- end of "+name+" -->"
+		before, rest, _ := strings.Cut(text, begin)
+		_, after, found := strings.Cut(rest, end)
+		require.True(t, found)
+		var b strings.Builder
+		table(&b, head, rows)
+		text = before + begin + "\n" + b.String() + "\n" + end + after
+	}
 
 	var rows [][]string
+	for _, p := range memory.Prices {
+		rows = append(rows, []string{p.Of, strconv.FormatInt(p.Bytes, 10)})
+	}
+	fill("prices", []string{"State", "Bytes"}, rows)
+
+	rows = nil
 	for _, s := range slices.Concat(memory.Shares, memory.OfState) {
 		name := "`" + s.Name + "`"
 		if slices.Contains(memory.OfState, s) {
@@ -289,9 +301,8 @@ func limitsPage(t *testing.T) string {
 		}
 		rows = append(rows, []string{name, fmt.Sprint(s.Parts, "/", memory.Parts), size(256 << 20), size(1 << 30), most, s.Holds, s.Beyond})
 	}
-	var b strings.Builder
-	table(&b, []string{"Share", "Part", "Of 256", "Of 1,024", "At most", "Holds", "Beyond it"}, rows)
-	return before + begin + "\n" + b.String() + "\n" + end + after
+	fill("shares", []string{"Share", "Part", "Of 256", "Of 1,024", "At most", "Holds", "Beyond it"}, rows)
+	return text
 }
 
 func metricsPage(t *testing.T) string {

@@ -1,20 +1,8 @@
 package memory
 
 import (
-	"fmt"
 	"sync/atomic"
 	"time"
-)
-
-// Level grades the state of a broker against its share.
-type Level int32
-
-// The levels. Each includes the measures of those before it.
-const (
-	Enough Level = iota
-	Short        // lasting state does not grow: topics, groups, lite topics, unacknowledged pops
-	Full         // neither do connections and waiting requests
-	Over         // clients that read nothing are closed early
 )
 
 // Patience is the time for which a client that reads nothing may hold memory that others need.
@@ -24,13 +12,14 @@ const Patience = 2 * time.Second
 type Budget struct {
 	Limit   Limit
 	In, Out *Quota
+	Records *Quota
 	// The gRPC port has further copies: Windows has its share, the others half of [Unpacked] each.
 	Windows, Unpacked, Encoded *Quota
 
-	state   atomic.Int64
-	level   atomic.Int32
-	sockets atomic.Int64 // open
-	stalled atomic.Int64 // of those, the ones whose buffer is full
+	ledger
+	sockets     sockets
+	readers     atomic.Int64 // that have a buffer of [ReadBuffer]
+	mostReaders int64
 }
 
 // NewBudget returns the budget for a limit. Each direction has a spool, so that an upload never waits for the writes of responses.
@@ -39,53 +28,41 @@ func NewBudget(l Limit, in, out *Spool) *Budget {
 		Limit:    l,
 		In:       NewFlow(l.Of(Incoming), in),
 		Out:      NewFlow(l.Of(Outgoing), out),
+		Records:  NewQuota(l.Of(Records)),
 		Windows:  NewQuota(l.Of(Windows)),
 		Unpacked: NewQuota(l.Of(Unpacked) / 2),
 		Encoded:  NewQuota(l.Of(Unpacked) / 2),
+
+		mostReaders: l.Of(Reads) / ReadBuffer,
 	}
 }
 
-// threshold returns the bytes of state from which a level applies.
-func (b *Budget) threshold(l Level) int64 {
-	share := b.Limit.Of(State)
-	switch {
-	case b.Limit == 0 || l == Full:
-		return share
-	case l == Short:
-		return share - share/8
+// ReadBuffer is the most that a connection takes from its socket in one read.
+const ReadBuffer = 64 << 10
+
+// BeginRead reports whether a connection may have a buffer of [ReadBuffer], which it then returns with EndRead. Otherwise it
+// reads a few bytes at a time, so it need not wait for others.
+func (b *Budget) BeginRead() bool {
+	if b.readers.Add(1) > b.mostReaders {
+		b.EndRead()
+		return false
 	}
-	return share + b.Limit.Of(Garbage)/2
+	return true
 }
 
-// SetState records a measurement of the state, in bytes.
-func (b *Budget) SetState(bytes int64) {
-	level := Enough
-	for level < Over && bytes >= b.threshold(level+1) {
-		level++
-	}
-	b.state.Store(bytes)
-	b.level.Store(int32(level))
+// EndRead returns the buffer of BeginRead.
+func (b *Budget) EndRead() { b.readers.Add(-1) }
+
+// ReadBuffers returns the bytes that BeginRead has granted.
+func (b *Budget) ReadBuffers() int64 { return b.readers.Load() * ReadBuffer }
+
+// Reserve waits for the memory of a record that the log is about to hand out, and of one copy. Its holder must release it before
+// it reads another record.
+func (b *Budget) Reserve(bytes int) (release func()) {
+	n := 2 * int64(bytes)
+	b.Records.Borrow(nil, n, false)
+	return func() { b.Records.Repay(n) }
 }
-
-// State returns the last measurement.
-func (b *Budget) State() int64 { return b.state.Load() }
-
-// Level returns the level of the last measurement.
-func (b *Budget) Level() Level { return Level(b.level.Load()) }
-
-// Lacks returns nil below a level. From that level on it returns why there is no memory for what.
-func (b *Budget) Lacks(l Level, what string) error {
-	if b.Level() < l {
-		return nil
-	}
-	return &LackError{fmt.Sprintf("no memory for %s: the broker's state takes %d MiB, the limit for that is %d of its %d MiB: "+
-		"raise the memory limit, or see mqadmin health", what, b.State()/mib, b.threshold(l)/mib, b.Limit/mib)}
-}
-
-// LackError is the error of [Budget.Lacks].
-type LackError struct{ text string }
-
-func (e *LackError) Error() string { return e.text }
 
 // SmallResponse is the size to which responses shrink. Workers may build one of this size at any time.
 const SmallResponse = 64 << 10

@@ -4,10 +4,10 @@
 //	shares   the table of shares
 //	quota    bytes that connections share, taken before the memory is
 //	spool    a file for the bytes of slow clients, when their quota is in use
-//	budget   the quotas of one broker, and the level of its state
-//	gauge    measures the state
+//	budget   the quotas of one broker
+//	state    the prices of topics, groups and clients, and which of them are admitted
+//	gauge    measures the heap, for the health of the broker
 //	sockets  the kernel's buffers
 //
-// Buffers have quotas. State has too many kinds to count, so it is measured: it is the live heap and the stacks, less the
-// buffers. Its [Level] decides what the broker rejects.
+// Buffers have quotas, and state has prices. So only what would add to a share is delayed or rejected for it.
 package memory

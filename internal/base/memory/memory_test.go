@@ -174,35 +174,90 @@ func TestSpool(t *testing.T) {
 
 // Proves that neither buffers nor one busy cycle count as state, and that lasting growth does.
 func TestGauge(t *testing.T) {
-	var g gauge
+	var g Gauge
 	for _, step := range []struct {
-		why                    string
-		heap                   heap
-		buffers, state, atMost int64
+		why            string
+		heap           heap
+		buffers, state int64
 	}{
-		{"", heap{cycles: 1, live: 10, objects: 10}, 0, 0, 10},
-		{"two cycles agree", heap{cycles: 2, live: 10, objects: 10, stacks: 2}, 0, 12, 12},
-		{"garbage may be state", heap{cycles: 2, live: 10, objects: 90}, 50, 10, 40},
-		{"buffers that were freed just before", heap{cycles: 3, live: 60, objects: 60}, 0, 10, 60},
-		{"and are still in a pool", heap{cycles: 4, live: 60, objects: 60}, 0, 10, 60},
-		{"one high cycle", heap{cycles: 5, live: 70, objects: 70}, 0, 10, 70},
-		{"growth", heap{cycles: 6, live: 75, objects: 75}, 0, 70, 75},
-		{"a fall counts at once", heap{cycles: 7, live: 20, objects: 20}, 0, 20, 20},
+		{"", heap{cycles: 1, live: 10}, 0, 0},
+		{"two cycles agree", heap{cycles: 2, live: 10, stacks: 2}, 0, 12},
+		{"between cycles", heap{cycles: 2, live: 10}, 50, 10},
+		{"buffers that were freed just before", heap{cycles: 3, live: 60}, 0, 10},
+		{"and are still in a pool", heap{cycles: 4, live: 60}, 0, 10},
+		{"one high cycle", heap{cycles: 5, live: 70}, 0, 10},
+		{"growth", heap{cycles: 6, live: 75}, 0, 70},
+		{"a fall counts at once", heap{cycles: 7, live: 20}, 0, 20},
 	} {
-		state, atMost := g.add(step.heap, step.buffers)
-		require.Equal(t, [2]int64{step.state, step.atMost}, [2]int64{state, atMost}, step.why)
+		require.Equal(t, step.state, g.add(step.heap, step.buffers), step.why)
 	}
 }
 
-// Proves the levels of state under a limit, and that there are none without one.
-func TestLevels(t *testing.T) {
+// Proves the order in which state is rejected, that clients keep an eighth whatever lasts, and that statistics displace nothing.
+func TestAdmission(t *testing.T) {
 	b, unlimited := NewBudget(256*mib, nil, nil), NewBudget(0, nil, nil)
-	for state, want := range map[int64]Level{76: Enough, 77: Short, 88: Full, 98: Over} {
-		b.SetState(state * mib)
-		unlimited.SetState(state << 30)
-		require.Equal(t, want, b.Level(), state)
-		require.Equal(t, want >= Full, b.Lacks(Full, "it") != nil)
-		require.Equal(t, want == Over, b.Strained())
-		require.Equal(t, Enough, unlimited.Level())
+	share := b.Limit.Of(State)
+	for _, c := range []struct {
+		bill                      Bill
+		topic, place, conn, rates bool
+	}{
+		{Bill{Lasting: share / 2, Statistics: share}, true, true, true, false},
+		{Bill{Lasting: share * 55 / 64}, false, true, true, true},
+		{Bill{Lasting: share * 57 / 64}, false, false, true, true},
+		{Bill{Lasting: 2 * share, Clients: share / 9}, false, false, true, false},
+		{Bill{Lasting: 2 * share, Clients: share / 8}, false, false, false, false},
+		{Bill{Lasting: share / 4, Clients: share / 2}, true, true, true, true},
+		{Bill{Lasting: share * 3 / 8, Clients: share / 2}, false, false, true, true},
+		{Bill{Lasting: share / 2, Clients: share / 2}, false, false, false, false},
+	} {
+		b.Recount(func(bill *Bill) { *bill = c.bill })
+		b.clients.Store(c.bill.Clients)
+		require.Equal(t, [...]bool{c.topic, c.place, c.conn, c.rates}, [...]bool{b.Fits(Topic), b.Fits(Place), b.Fits(Connection), b.Fits(Rates)}, c)
+		unlimited.Recount(func(bill *Bill) { *bill = c.bill })
+		require.True(t, unlimited.Fits(Topic))
 	}
+
+	b.clients.Store(0)
+	b.Recount(func(*Bill) {})
+	b.Recount(func(*Bill) { require.NoError(t, b.Admit(Topic, share/2, "one")) })
+	require.ErrorContains(t, b.Admit(Topic, share/2, "two"), "no memory for two", "what was admitted during a count stays charged")
+	b.Recount(func(*Bill) {})
+	require.NoError(t, b.Admit(Topic, share/2, "two"))
+}
+
+// Proves that borrowers who wait for each other go on, but not while any repays.
+func TestUnstick(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := NewQuota(100)
+		require.True(t, q.Borrow(nil, 100, false))
+		go q.Borrow(nil, 100, false)
+		synctest.Wait()
+		require.False(t, q.Unstick())
+		q.Repay(1)
+		require.False(t, q.Unstick())
+		require.True(t, q.Unstick())
+		require.EqualValues(t, 199, q.Used())
+	})
+}
+
+// Proves that small takers do not pass a holder that has nothing and waits for much, and that one with much holds up nobody.
+func TestClaimsInOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := NewQuota(100)
+		slow, other, large := q.Holder(), q.Holder(), q.Holder()
+		require.True(t, slow.Take(45, 0))
+		require.True(t, other.Take(20, 0))
+		go slow.Await(t.Context().Done(), 30, 0)
+		synctest.Wait()
+		require.True(t, other.Take(5, 0), "slow waits for its own bytes")
+
+		go large.Await(nil, 60, 0)
+		synctest.Wait()
+		other.Release(25)
+		require.False(t, other.Take(10, 0))
+		require.True(t, other.Take(1, 1), "what is granted to every holder")
+		slow.Release(10)
+		used, _ := large.State()
+		require.EqualValues(t, 60, used)
+	})
 }

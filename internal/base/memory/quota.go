@@ -25,13 +25,22 @@ type Quota struct {
 	forClients       int64 // the part of limit for Keep and holders
 	kept, held, lent int64
 	line             []*loan
-	freed            chan struct{} // closed when kept or held falls; nil while no holder waits
+	stuck            *loan // the first of line at the last call of Unstick, until something is repaid
+	claims           []*claim
 }
 
 type loan struct {
 	bytes  int64
 	urgent bool
 	ready  chan struct{}
+}
+
+// claim is a holder that waits.
+type claim struct {
+	h       *Holder
+	bytes   int64
+	granted int64
+	ready   chan struct{}
 }
 
 // NewQuota returns a quota of which holders may take all.
@@ -155,7 +164,23 @@ func (q *Quota) Repay(n int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.lent -= n
+	q.stuck = nil
 	q.serve()
+}
+
+// Unstick grants the first loan if it was the first at the last call too, and nothing has been repaid since. It reports whether
+// it has. So borrowers that wait for each other go on.
+func (q *Quota) Unstick() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.line) == 0 {
+		return false
+	}
+	stuck := q.stuck == q.line[0]
+	if q.stuck = q.line[0]; stuck {
+		q.grantFirst()
+	}
+	return stuck
 }
 
 // mayLend reports whether a loan fits. A few small ones never all end at once, so they count as none. Called with mu held.
@@ -164,20 +189,48 @@ func (q *Quota) mayLend(n int64) bool { return n <= q.room() || q.lent <= q.limi
 // serve grants the loans that fit. Called with mu held.
 func (q *Quota) serve() {
 	for len(q.line) > 0 && q.mayLend(q.line[0].bytes) {
-		q.lent += q.line[0].bytes
-		close(q.line[0].ready)
-		q.line[0] = nil
-		q.line = q.line[1:]
+		q.grantFirst()
 	}
 }
 
-// wake lets all who wait try again. Called with mu held.
+func (q *Quota) grantFirst() {
+	q.lent += q.line[0].bytes
+	close(q.line[0].ready)
+	q.line[0] = nil
+	q.line = q.line[1:]
+}
+
+// wake grants the loans and claims that fit. Called with mu held.
 func (q *Quota) wake() {
 	q.serve()
-	if q.freed != nil {
-		close(q.freed)
-		q.freed = nil
+	for first := q.firstClaim(); first != nil; first = q.firstClaim() {
+		if !first.h.fits(first.bytes) && first.bytes > first.granted {
+			return
+		}
+		first.grant()
+		q.claims = slices.DeleteFunc(q.claims, func(c *claim) bool { return c == first })
 	}
+	// The others wait for their own bytes too, so none of them may hold up the rest.
+	q.claims = slices.DeleteFunc(q.claims, func(c *claim) bool {
+		fits := c.h.fits(c.bytes) || c.h.used+c.bytes <= c.granted
+		if fits {
+			c.grant()
+		}
+		return fits
+	})
+}
+
+// firstClaim returns the oldest claim of a holder that has nothing, or nil. Nobody passes it, or small takers would starve a large one.
+func (q *Quota) firstClaim() *claim {
+	if i := slices.IndexFunc(q.claims, func(c *claim) bool { return c.h.used <= 0 }); i >= 0 {
+		return q.claims[i]
+	}
+	return nil
+}
+
+func (c *claim) grant() {
+	c.h.addLocked(c.bytes)
+	close(c.ready)
 }
 
 // Holder is the part of a quota that one connection has. It gets no more than stays free, so it takes half at most and
@@ -229,7 +282,7 @@ func (h *Holder) Take(n, granted int64) bool {
 }
 
 func (h *Holder) takeLocked(n, granted int64) bool {
-	ok := h.fits(n) || h.used+n <= granted
+	ok := h.used+n <= granted || h.fits(n) && h.q.firstClaim() == nil
 	if ok {
 		h.addLocked(n)
 	}
@@ -238,33 +291,31 @@ func (h *Holder) takeLocked(n, granted int64) bool {
 
 // Await is Take, but blocks until n fits. It returns false if done is closed first.
 func (h *Holder) Await(done <-chan struct{}, n, granted int64) bool {
-	freed := h.takeOrWatch(n, granted)
-	if freed == nil {
+	q := h.q
+	q.mu.Lock()
+	if h.takeLocked(n, granted) {
+		q.mu.Unlock()
 		return true
 	}
-	h.q.waiting.Add(1)
-	defer h.q.waiting.Add(-1)
-	for ; freed != nil; freed = h.takeOrWatch(n, granted) {
-		select {
-		case <-freed:
-		case <-done:
-			return false
-		}
-	}
-	return true
-}
+	c := &claim{h, n, granted, make(chan struct{})}
+	q.claims = append(q.claims, c)
+	q.mu.Unlock()
+	q.waiting.Add(1)
+	defer q.waiting.Add(-1)
 
-// takeOrWatch returns nil if it has taken n, and else a channel that the next release closes.
-func (h *Holder) takeOrWatch(n, granted int64) <-chan struct{} {
-	h.q.mu.Lock()
-	defer h.q.mu.Unlock()
-	if h.takeLocked(n, granted) {
-		return nil
+	select {
+	case <-c.ready:
+		return true
+	case <-done:
 	}
-	if h.q.freed == nil {
-		h.q.freed = make(chan struct{})
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	i := slices.Index(q.claims, c)
+	if i >= 0 {
+		q.claims = slices.Delete(q.claims, i, i+1)
+		q.wake()
 	}
-	return h.q.freed
+	return i < 0 // it has just been granted
 }
 
 // State returns what the holder has, and what it has returned so far.

@@ -34,6 +34,11 @@ var (
 		Holds:  "requests that arrive, or wait for a worker",
 		Beyond: "uploads go through the spool; waiting requests get `SYSTEM_BUSY`",
 	}
+	Reads = &Share{
+		Name: "reads", Parts: 1, Most: 64 * mib,
+		Holds:  "the buffers into which connections read",
+		Beyond: "further ones read 4 KiB at a time",
+	}
 	Outgoing = &Share{
 		Name: "outgoing", Parts: 4, Most: 260 * mib, ofMachine: true,
 		Holds:  "responses that clients have not read",
@@ -54,6 +59,11 @@ var (
 		Holds:  "sends that wait for the disk or for replicas",
 		Beyond: "`SYSTEM_BUSY`, at a quarter more for clients with little in flight",
 	}
+	Records = &Share{
+		Name: "records", Parts: 1, Most: 260 * mib, ofMachine: true,
+		Holds:  "messages above 64 KiB that the broker reads for itself, as for retries, dead letters and commits",
+		Beyond: "they wait, in order",
+	}
 	Unwritten = &Share{
 		Name: "unwritten", Parts: 2, Most: 64 * mib,
 		Holds:  "log that is not written yet",
@@ -65,12 +75,12 @@ var (
 		Beyond: "they read the page cache",
 	}
 	Entries = &Share{
-		Name: "queue_entries", Parts: 3, Most: 384 * mib,
+		Name: "queue_entries", Parts: 2, Most: 384 * mib,
 		Holds:  "queue entries that are not in their files yet",
 		Beyond: "they are written sooner",
 	}
 	State = &Share{
-		Name: "state", Parts: 22,
+		Name: "state", Parts: 21,
 		Holds:  "connections, TLS, topics, groups, pops, lite topics, timers, the key index, the bucket's buffers",
 		Beyond: "see [state](#state)",
 	}
@@ -86,7 +96,7 @@ var (
 	Sockets = &Share{
 		Name: "sockets", Parts: 6,
 		Holds:  "socket buffers",
-		Beyond: "they shrink, and clients that read nothing are closed after 2 s",
+		Beyond: "see [sockets](#sockets)",
 	}
 	Dirty = &Share{
 		Name: "dirty", Parts: 5,
@@ -107,7 +117,7 @@ var (
 
 // Shares add up to [Parts].
 var Shares = []*Share{
-	Incoming, Outgoing, Windows, Unpacked, Storing, Unwritten, Tail, Entries, State, Garbage,
+	Incoming, Reads, Outgoing, Windows, Unpacked, Storing, Records, Unwritten, Tail, Entries, State, Garbage,
 	Sockets, Dirty, Spooled, Kernel,
 }
 

@@ -79,7 +79,10 @@ func (s *Server) ack(ctx context.Context, c *client, group, topic, handle string
 
 // AckMessage implements v2.MessagingServiceServer.
 func (s *Server) AckMessage(ctx context.Context, req *v2.AckMessageRequest) (*v2.AckMessageResponse, error) {
-	c, no := s.client(ctx)
+	c, no := s.changer(ctx)
+	if no == nil {
+		defer c.changing.Done()
+	}
 	if no == nil && len(req.GetEntries()) == 0 {
 		no = statusf(v2.Code_BAD_REQUEST, "the request names no message")
 	}
@@ -91,17 +94,16 @@ func (s *Server) AckMessage(ctx context.Context, req *v2.AckMessageRequest) (*v2
 	resp := &v2.AckMessageResponse{}
 
 	// One request for all messages has only one outcome. If it fails, each message is acknowledged on its own.
-	together := s.ackTogether(ctx, c, group, topic, req.Entries)
-	for _, e := range req.Entries {
-		st := statusOK
-		if !together {
-			st = s.ack(ctx, c, group, topic, e.ReceiptHandle)
-		}
-		resp.Entries = append(resp.Entries, &v2.AckMessageResultEntry{
-			MessageId:     e.MessageId,
-			ReceiptHandle: e.ReceiptHandle,
-			Status:        st,
-		})
+	accepted := s.ackTogether(ctx, c, group, topic, req.Entries)
+	resp.Entries = make([]*v2.AckMessageResultEntry, len(req.Entries))
+	for i, e := range req.Entries {
+		resp.Entries[i] = &v2.AckMessageResultEntry{MessageId: e.MessageId, ReceiptHandle: e.ReceiptHandle, Status: statusOK}
+	}
+	if !accepted {
+		together(len(resp.Entries), func(i int) { resp.Entries[i].Status = s.ack(ctx, c, group, topic, resp.Entries[i].ReceiptHandle) })
+	}
+	for _, e := range resp.Entries {
+		st := e.Status
 		switch {
 		case resp.Status == nil:
 			resp.Status = st
@@ -146,7 +148,10 @@ func (s *Server) ChangeInvisibleDuration(
 ) (*v2.ChangeInvisibleDurationResponse, error) {
 	answer := &v2.ChangeInvisibleDurationResponse{ReceiptHandle: req.GetReceiptHandle()}
 	d := req.GetInvisibleDuration().AsDuration()
-	c, no := s.client(ctx)
+	c, no := s.changer(ctx)
+	if no == nil {
+		defer c.changing.Done()
+	}
 	if no == nil && (d < 0 || d > maxInvisible) {
 		no = badInvisible(d, 0)
 	}
@@ -176,7 +181,10 @@ func (s *Server) ForwardMessageToDeadLetterQueue(
 	ctx context.Context,
 	req *v2.ForwardMessageToDeadLetterQueueRequest,
 ) (*v2.ForwardMessageToDeadLetterQueueResponse, error) {
-	c, no := s.client(ctx)
+	c, no := s.changer(ctx)
+	if no == nil {
+		defer c.changing.Done()
+	}
 	if no != nil {
 		return &v2.ForwardMessageToDeadLetterQueueResponse{Status: no}, nil
 	}

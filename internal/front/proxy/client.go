@@ -1,9 +1,11 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -56,7 +58,9 @@ type client struct {
 	looked   time.Time  // its last look into the retry topic; see sentBack
 	seen     time.Time  // its last call, or the end of its stream
 	waiting  int        // receives under way
-	gone     bool
+	gone     bool       // new calls of its id make another client
+	hungUp   bool
+	changing sync.WaitGroup // calls that change something; none is added once it is gone
 }
 
 // client returns the client that makes a call, and creates it if it is new. A status means that the call is refused.
@@ -99,6 +103,25 @@ func (s *Server) client(ctx context.Context) (*client, *v2.Status) {
 	c.seen = time.Now()
 	c.mu.Unlock()
 	return c, nil
+}
+
+// changer is client for a call that a goodbye must not cut off. Without a status the caller ends with c.changing.Done.
+func (s *Server) changer(ctx context.Context) (*client, *v2.Status) {
+	for {
+		c, no := s.client(ctx)
+		if no != nil {
+			return nil, no
+		}
+		c.mu.Lock()
+		gone := c.gone
+		if !gone {
+			c.changing.Add(1)
+		}
+		c.mu.Unlock()
+		if !gone {
+			return c, nil
+		}
+	}
 }
 
 // makeRoom counts the memory of a client's settings, and reports whether there is enough.
@@ -158,8 +181,8 @@ func (s *Server) sweep(now time.Time) {
 	}
 }
 
-// leave forgets a client that has announced its end.
-func (c *client) leave() {
+// leave forgets a client that has announced its end. Its calls under way finish, and then others get its messages.
+func (c *client) leave(ctx context.Context) {
 	c.s.mu.Lock()
 	if c.s.clients[c.clientKey] == c {
 		delete(c.s.clients, c.clientKey)
@@ -170,7 +193,24 @@ func (c *client) leave() {
 	c.mu.Lock()
 	c.gone = true
 	c.mu.Unlock()
-	c.hangUp()
+	c.changing.Wait() // each has a time limit
+
+	defer c.hangUp()
+	c.mu.Lock()
+	group := cmp.Or(c.role.joined, c.role.group())
+	links := slices.Collect(maps.Values(c.links))
+	c.mu.Unlock()
+	if group == "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), answerTime)
+	defer cancel()
+	together(len(links), func(i int) {
+		req := codec.NewRequest(codec.RequestUnregisterClient)
+		codec.EncodeExt(req, codec.UnregisterClientHeader{ClientID: c.id, ConsumerGroup: group})
+		req.AddBool(codec.ExtRelease, true)
+		_, _ = c.ask(ctx, links[i], req) // without it the messages come again later
+	})
 }
 
 // hasLeft reports whether the client is forgotten.
@@ -183,6 +223,7 @@ func (c *client) hasLeft() bool {
 // hangUp closes the client's connections to brokers.
 func (c *client) hangUp() {
 	c.mu.Lock()
+	c.hungUp = true
 	links := c.links
 	c.links = map[string]*remoting.Conn{}
 	c.mu.Unlock()
@@ -253,7 +294,7 @@ func (c *client) link(ctx context.Context, addr string) (*remoting.Conn, error) 
 	c.mu.Lock()
 	now := c.links[addr]
 	connected := now != nil && !isDone(now)
-	if c.gone || connected {
+	if c.hungUp || connected {
 		c.mu.Unlock()
 		_ = l.Close() // it was never used
 		if now == nil {

@@ -4,7 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
 	"slices"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -13,6 +17,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
@@ -246,4 +251,98 @@ func TestSentBack(t *testing.T) {
 	require.Eventually(t, func() bool { got, _ = u.receive("g", "t", 0, nil); return len(got) > 0 }, eventually, 100*time.Millisecond)
 	require.Equal(t, []any{"a", "t", int32(2)}, []any{string(got[0].Body), got[0].Topic.Name, got[0].SystemProperties.GetDeliveryAttempt()})
 	require.Equal(t, v2.Code_OK, u.ack("g", "t", got[0]))
+}
+
+// Proves that a response to an ordered push consumer has the messages of one queue, and that its goodbye gives those which it has not
+// acknowledged to the others, without using up a delivery.
+func TestOrderedPushAndGoodbye(t *testing.T) {
+	t.Parallel()
+	r := newPlace(t).start(t)
+	old, successor := r.user(t, "c1"), r.user(t, "c2")
+	group := *r.b.Groups.Find("g")
+	group.ConsumeMessageOrderly = true
+	require.NoError(t, r.b.Groups.Put(&group))
+	const messages = 16
+	for i := range messages {
+		m := note("t", fmt.Sprint(i), fmt.Sprint(i))
+		m.SystemProperties.MessageGroup = proto.String(fmt.Sprint("key", i%8))
+		old.send(m)
+	}
+	push := func(r *v2.ReceiveMessageRequest) { r.BatchSize, r.AutoRenew = 32, true }
+	var held []*v2.Message
+	for len(held) < messages {
+		got, _ := old.receive("g", "t", eventually/2, push)
+		require.NotEmpty(t, got)
+		for _, m := range got {
+			require.Equal(t, got[0].SystemProperties.QueueId, m.SystemProperties.QueueId)
+		}
+		held = append(held, got...)
+	}
+
+	var acks sync.WaitGroup
+	codes := make([]v2.Code, messages/2)
+	for i := range codes {
+		acks.Go(func() { codes[i] = old.ack("g", "t", held[i]) })
+	}
+	_, err := old.NotifyClientTermination(old.ctx, &v2.NotifyClientTerminationRequest{})
+	require.NoError(t, err)
+	acks.Wait()
+	require.Equal(t, slices.Repeat([]v2.Code{v2.Code_OK}, len(codes)), codes)
+
+	var again []*v2.Message
+	for len(again) < messages/2 {
+		got, _ := successor.receive("g", "t", 9*time.Second, push) // less than the check of holders
+		require.NotEmpty(t, got)
+		require.EqualValues(t, 1, got[0].SystemProperties.GetDeliveryAttempt())
+		again = append(again, got...)
+	}
+	require.ElementsMatch(t, bodies(held[messages/2:]), bodies(again))
+}
+
+// Proves that the messages of one call share their syncs, whatever their kind, and keep their ids, properties and order.
+func TestCallSharesSyncs(t *testing.T) {
+	t.Parallel()
+	r := newPlace(t, "flushDiskType", "SYNC_FLUSH").start(t)
+	u := r.user(t, "p1")
+	syncs := func() int {
+		page := httptest.NewRecorder()
+		r.b.Metrics().ServeHTTP(page, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/metrics", http.NoBody))
+		n, err := strconv.Atoi(regexp.MustCompile(`(?m)^rmq_log_flushes_total\S* (\d+)`).FindStringSubmatch(page.Body.String())[1])
+		require.NoError(t, err)
+		return n
+	}
+	for topic, change := range map[string]func(i int, p *v2.SystemProperties){
+		"plain": func(int, *v2.SystemProperties) {},
+		"keys":  func(i int, p *v2.SystemProperties) { p.MessageGroup = new(fmt.Sprint(i % 3)) },
+		"timed": func(_ int, p *v2.SystemProperties) { p.DeliveryTimestamp = timestamppb.Now() },
+	} {
+		r.makeTopic(t, topic, "MIXED")
+		req := &v2.SendMessageRequest{}
+		for i := range 200 {
+			m := note(topic, fmt.Sprint(i), fmt.Sprint(i))
+			m.UserProperties = map[string]string{"n": fmt.Sprint(i)}
+			change(i, m.SystemProperties)
+			req.Messages = append(req.Messages, m)
+		}
+		before := syncs()
+		resp, err := u.SendMessage(u.ctx, req)
+		require.NoError(t, err)
+		require.Equal(t, v2.Code_OK, resp.Status.Code, resp.Status.Message)
+		if topic != "timed" { // how many of those share a sync depends on the speed of the disk
+			require.Less(t, syncs()-before, 20, topic)
+		}
+
+		last := map[string]int64{}
+		for i, e := range resp.Entries {
+			require.Equal(t, fmt.Sprint(i), e.MessageId)
+			if key := req.Messages[i].SystemProperties.GetMessageGroup(); topic != "timed" {
+				require.GreaterOrEqual(t, e.Offset, last[key])
+				last[key] = e.Offset + 1
+			}
+		}
+		for _, m := range u.all("g", topic, len(req.Messages), nil) {
+			require.Equal(t, string(m.Body), m.SystemProperties.MessageId)
+			require.Equal(t, string(m.Body), m.UserProperties["n"])
+		}
+	}
 }

@@ -135,13 +135,12 @@ func (r *receiving) giveBack(resp *codec.Command) {
 	r.c.s.group.TryGo("give back", func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, graceTime)
 		defer cancel()
-		for _, req := range requests {
-			if _, err := r.c.call(ctx, addr, req); err != nil {
-				r.c.s.log.Debug("messages of a client that has gone come again after their invisible time",
+		together(len(requests), func(i int) {
+			if _, err := r.c.call(ctx, addr, requests[i]); err != nil {
+				r.c.s.log.Debug("a message of a client that has gone comes again after its invisible time",
 					"group", r.group, "err", err)
-				break
 			}
-		}
+		})
 		return nil
 	})
 }

@@ -78,7 +78,8 @@ type connection struct {
 	admitted atomic.Pointer[broker.Config] // the last configuration that has admitted its address
 
 	tcp    *net.TCPConn
-	socket memory.Socket
+	socket *memory.Socket
+	called atomic.Bool // it has made a call
 
 	clients, calls, streams   memory.Holder
 	reading, queued, unpacked memory.Holder
@@ -88,6 +89,7 @@ type connection struct {
 	read     time.Time
 	readUpTo int64
 	acked    int64 // bytes, by the kernel
+	received int64 // bytes of large requests
 }
 
 // connection returns the state of a new connection.
@@ -110,6 +112,9 @@ func (l *limits) connection(tcp *net.TCPConn) *connection {
 func (s *Server) connectionOf(ctx context.Context) *connection {
 	if p, ok := peer.FromContext(ctx); ok {
 		if info, ok := p.AuthInfo.(authInfo); ok {
+			if !info.conn.called.Load() {
+				info.conn.called.Store(true)
+			}
 			return info.conn
 		}
 	}

@@ -16,9 +16,10 @@ type listener struct {
 	net.Listener
 	s *Server
 
-	mu    sync.Mutex
-	conns map[net.Conn]*connection      // closed ones count until the next sweep
-	hosts map[netip.Addr]*memory.Holder // of limits.conns
+	mu      sync.Mutex
+	conns   map[net.Conn]*connection      // closed ones count until the next sweep
+	hosts   map[netip.Addr]*memory.Holder // of limits.conns
+	streams int64                         // that the budget is charged for
 }
 
 // Accept implements net.Listener.
@@ -52,7 +53,7 @@ func (l *listener) admit(tcp *net.TCPConn) (why string) {
 	if err := host.CheckDescriptor(tcp); err != nil {
 		return err.Error()
 	}
-	if err := l.s.limits.budget.Lacks(memory.Full, "further clients"); err != nil {
+	if err := l.s.limits.budget.Lacks(memory.GRPCClient, "further clients"); err != nil {
 		return err.Error()
 	}
 	l.mu.Lock()
@@ -73,6 +74,7 @@ func (l *listener) admit(tcp *net.TCPConn) (why string) {
 	l.hosts[from] = conns
 	c := l.s.limits.connection(tcp)
 	c.socket = l.s.limits.budget.Open(tcp)
+	l.s.limits.budget.Charge(memory.GRPCClient, 1)
 	l.conns[tcp] = c
 	return ""
 }
@@ -93,10 +95,16 @@ func (l *listener) sweep(now time.Time) {
 	if limits := &l.s.limits; limits.popped.Contended() || limits.unsent.Contended() || limits.budget.Strained() {
 		patience = memory.Patience
 	}
+	streams := l.s.limits.streams.Used()
+	l.s.limits.budget.Charge(memory.GRPCStream, int(streams-l.streams))
+	l.streams = streams
 	for key, c := range l.conns {
 		if c.stalled(now, patience) {
 			l.s.hangUpSlow(c, "reads no responses", patience)
 		}
+		reading, read := c.reading.State()
+		c.socket.Received(reading + read - c.received)
+		c.received = reading + read
 		c.socket.Fit()
 		if !isClosed(c.tcp) {
 			continue
@@ -105,12 +113,24 @@ func (l *listener) sweep(now time.Time) {
 		// gRPC drops the responses of a closed connection without returning their buffers.
 		c.unsent.End()
 		c.socket.Close()
+		l.s.limits.budget.Charge(memory.GRPCClient, -1)
 		delete(l.conns, key)
 		from := hostOf(c.tcp)
 		conns := l.hosts[from]
 		conns.Release(1)
 		if open, _ := conns.State(); open == 0 {
 			delete(l.hosts, from)
+		}
+	}
+}
+
+// hangUp closes the connections that have made no call, or all.
+func (l *listener) hangUp(all bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, c := range l.conns {
+		if all || !c.called.Load() {
+			_ = c.tcp.Close() // gRPC may have closed it
 		}
 	}
 }

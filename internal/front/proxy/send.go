@@ -50,8 +50,9 @@ func isOwnProperty(name string) bool {
 
 // SendMessage implements v2.MessagingServiceServer. Each message has an entry in the answer.
 func (s *Server) SendMessage(ctx context.Context, req *v2.SendMessageRequest) (*v2.SendMessageResponse, error) {
-	c, no := s.client(ctx)
+	c, no := s.changer(ctx)
 	if no == nil {
+		defer c.changing.Done()
 		no = s.checkBatch(req.GetMessages())
 	}
 	if no != nil {
@@ -68,32 +69,15 @@ func (s *Server) SendMessage(ctx context.Context, req *v2.SendMessageRequest) (*
 		c.begins(ctx, first.Topic.ResourceNamespace, topic)
 	}
 
-	// The messages wait for a quota one by one. They leave a third of the time for storing the rest.
-	var waitsEnd time.Time
-	if deadline, ok := ctx.Deadline(); ok && len(req.Messages) > 1 {
-		waitsEnd = deadline.Add(-time.Until(deadline) / 3)
+	resp := &v2.SendMessageResponse{}
+	if len(req.Messages) == 1 {
+		resp.Entries, _ = s.sendChecked(ctx, c, r, topic, req.Messages, time.Time{})
+	} else {
+		resp.Entries = s.sendMany(ctx, c, r, topic, req.Messages)
 	}
-
-	resp := &v2.SendMessageResponse{Status: statusOK}
-	failed := map[string]*v2.Status{} // by order key
-	for i, m := range req.Messages {
-		// After a failure, later messages of the same order key would overtake the one that the client sends again.
-		key := orderKey(m.SystemProperties)
-		entry := &v2.SendResultEntry{Status: failed[key]}
-		if entry.Status == nil {
-			entry, r = s.sendChecked(ctx, c, r, topic, m, waitsEnd)
-		}
-		if key != "" && entry.Status.Code != v2.Code_OK {
-			failed[key] = entry.Status
-		}
-
-		resp.Entries = append(resp.Entries, entry)
-		switch {
-		case i == 0:
-			resp.Status = entry.Status
-		case resp.Status.Code != entry.Status.Code:
-			resp.Status = statusf(v2.Code_MULTIPLE_RESULTS, "the messages have different results")
-		}
+	resp.Status = resp.Entries[0].Status
+	if slices.ContainsFunc(resp.Entries, func(e *v2.SendResultEntry) bool { return e.Status.Code != resp.Status.Code }) {
+		resp.Status = statusf(v2.Code_MULTIPLE_RESULTS, "the messages have different results")
 	}
 	return resp, nil
 }
@@ -103,43 +87,43 @@ func orderKey(p *v2.SystemProperties) string {
 	return cmp.Or(p.GetMessageGroup(), p.GetLiteTopic())
 }
 
-// sendChecked stores a message that has passed [Server.check], and returns the route for the next one. No quota delays it
+// sendChecked stores a message or a batch that has passed [Server.check], and returns the route for the next one. No quota delays it
 // beyond waitsEnd, unless that is zero.
 func (s *Server) sendChecked(
 	ctx context.Context,
 	c *client,
 	r *route,
 	topic string,
-	m *v2.Message,
+	batch []*v2.Message,
 	waitsEnd time.Time,
-) (*v2.SendResultEntry, *route) {
-	if m.SystemProperties.BodyEncoding == v2.Encoding_GZIP {
-		// A small request may unpack to gigabytes, so only one of its bodies is unpacked at a time.
+) ([]*v2.SendResultEntry, *route) {
+	if m := batch[0]; m.SystemProperties.BodyEncoding == v2.Encoding_GZIP {
+		// A small request may unpack to gigabytes, so each body waits for its memory.
 		limit := s.broker.Config().MaxMessageSize
 		size, no := unpack(io.Discard, m.Body, int64(limit))
 		if no != nil {
-			return &v2.SendResultEntry{Status: no}, r
+			return failures(batch, no), r
 		}
 		memory := &s.connectionOf(ctx).unpacked
 		if !memory.Await(ctx.Done(), size, grantedBytes) {
-			return &v2.SendResultEntry{Status: statusOf(nil, context.Cause(ctx))}, r
+			return failures(batch, statusOf(nil, context.Cause(ctx))), r
 		}
 		defer memory.Release(size)
 
 		plain := bytes.NewBuffer(make([]byte, 0, size+bytes.MinRead))
 		_, _ = unpack(plain, m.Body, size) // it has just succeeded
-		m = &v2.Message{Body: plain.Bytes(), UserProperties: m.UserProperties, SystemProperties: m.SystemProperties}
+		batch = []*v2.Message{{Body: plain.Bytes(), UserProperties: m.UserProperties, SystemProperties: m.SystemProperties}}
 	}
 
-	entry := s.sendOne(ctx, c, r, topic, m, waitsEnd)
-	code := entry.Status.Code
+	entries := s.sendOne(ctx, c, r, topic, batch, waitsEnd)
+	code := entries[0].Status.Code
 	if code == v2.Code_BAD_REQUEST || code == v2.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE {
 		// The topic may have fewer queues or another type by now. Nothing was stored, so a second attempt is safe.
 		if newer, err := s.find(ctx, c, topic, 0); err == nil {
-			return s.sendOne(ctx, c, newer, topic, m, waitsEnd), newer
+			return s.sendOne(ctx, c, newer, topic, batch, waitsEnd), newer
 		}
 	}
-	return entry, r
+	return entries, r
 }
 
 // checkBatch checks all messages of a request. If one is refused, none is stored.
@@ -274,59 +258,60 @@ func kindOf(p *v2.SystemProperties) v2.MessageType {
 	return v2.MessageType_NORMAL
 }
 
-// sendOne stores one message.
+// sendOne stores a message or a batch with one request.
 func (s *Server) sendOne(
 	ctx context.Context,
 	c *client,
 	r *route,
 	topic string,
-	m *v2.Message,
+	batch []*v2.Message,
 	waitsEnd time.Time,
-) *v2.SendResultEntry {
-	p := m.SystemProperties
+) []*v2.SendResultEntry {
+	p := batch[0].SystemProperties
 	kind := kindOf(p)
 	takes := r.kinds()
 	if !slices.Contains(takes, kind) {
 		st := statusf(v2.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE,
 			"the topic %s takes messages of type %v, not %s: see mqadmin updateTopic -a +message.type=%s",
 			topic, takes, kind, kind)
-		return &v2.SendResultEntry{Status: st}
+		return failures(batch, st)
 	}
 
 	queues := r.writable()
 	if queues == 0 {
 		st := statusf(v2.Code_FORBIDDEN, "the topic %s has no queue to write, or no broker that leads", topic)
-		return &v2.SendResultEntry{Status: st}
+		return failures(batch, st)
 	}
 	turn := atomic.AddUint32(&s.routes.turn, 1)
 	q := r.queue(int(turn) % queues)
 	if key := orderKey(p); key != "" {
 		if r.partial {
 			st := statusf(codeAway, "no name server responds, so the queue of %.80q in the topic %s is not known: try again", key, topic)
-			return &v2.SendResultEntry{Status: st}
+			return failures(batch, st)
 		}
 		q = s.queueOf(ctx, c, r, topic, key)
 	}
 
 	// A send that may have reached a leader is not repeated: the message could be stored twice.
-	send := sendRequest(topic, q.id, m)
+	send := sendRequest(topic, q.id, batch...)
 	defer recycle(send)
 	if !waitsEnd.IsZero() {
 		send.AddInt(quotas.ExtMaxWait, max(time.Until(waitsEnd).Milliseconds(), 0))
 	}
 	resp, st := s.callLeader(ctx, c, topic, q.broker.BrokerName, false, send)
-	entry := &v2.SendResultEntry{Status: st}
 	if resp == nil || !protocol.ResponseCode(resp.Code).Stored() {
-		return entry
+		return failures(batch, st)
 	}
 
 	var h codec.SendResponse
 	if err := codec.ParseSendResponse(resp, &h); err != nil {
-		entry.Status = statusOf(nil, err)
-		return entry
+		return failures(batch, statusOf(nil, err))
 	}
-	entry.MessageId = p.MessageId
-	entry.Offset = h.QueueOffset
+	entries := make([]*v2.SendResultEntry, len(batch))
+	for i, m := range batch {
+		entries[i] = &v2.SendResultEntry{Status: st, MessageId: m.SystemProperties.MessageId, Offset: h.QueueOffset + int64(i)}
+	}
+	entry := entries[0]
 	entry.RecallHandle = string(h.RecallHandle)
 	entry.TransactionId = string(h.TransactionID)
 	if p.MessageType == v2.MessageType_TRANSACTION {
@@ -338,7 +323,7 @@ func (s *Server) sendOne(
 		}
 		entry.TransactionId = id.String()
 	}
-	return entry
+	return entries
 }
 
 // sendRequests keeps the memory of headers, which is as large as a usual body.
@@ -349,12 +334,9 @@ func recycle(send *codec.Command) {
 	sendRequests.Put(send)
 }
 
-// sendRequest converts a message to a remoting request, which the caller may recycle.
-func sendRequest(topic string, queue int32, m *v2.Message) *codec.Command {
+// appendProperties appends the properties with which a message is stored.
+func appendProperties(props message.Properties, topic string, m *v2.Message) message.Properties {
 	p := m.SystemProperties
-	var flags message.SysFlag
-	const usualBytes = 256 // stays on the stack
-	props := make(message.Properties, 0, usualBytes)
 	add := func(name, value string) {
 		props = message.AppendProperty(props, name, value)
 	}
@@ -391,7 +373,6 @@ func sendRequest(topic string, queue int32, m *v2.Message) *codec.Command {
 	// These producers have no group. The topic takes its place, as in their heartbeats.
 	add(propProducer, topic)
 	if p.MessageType == v2.MessageType_TRANSACTION {
-		flags |= message.FlagPrepared
 		add(propTransaction, "true")
 		immunity := p.GetOrphanedTransactionRecoveryDuration().AsDuration()
 		if immunity > 0 {
@@ -401,6 +382,26 @@ func sendRequest(topic string, queue int32, m *v2.Message) *codec.Command {
 	}
 	for name, value := range m.UserProperties {
 		add(name, value)
+	}
+	return props
+}
+
+// sendRequest converts a message or a batch to a remoting request, which the caller may recycle. A batch has one born time.
+func sendRequest(topic string, queue int32, batch ...*v2.Message) *codec.Command {
+	const usualBytes = 256 // stays on the stack
+	props := make(message.Properties, 0, usualBytes)
+	p, body := batch[0].SystemProperties, batch[0].Body
+	if len(batch) == 1 {
+		props = appendProperties(props, topic, batch[0])
+	} else {
+		body = nil
+		for _, m := range batch {
+			body, _ = message.AppendBatchItem(body, 0, m.Body, appendProperties(props, topic, m)) // see isBatchable
+		}
+	}
+	var flags message.SysFlag
+	if p.MessageType == v2.MessageType_TRANSACTION {
+		flags = message.FlagPrepared
 	}
 
 	born := time.Now()
@@ -422,8 +423,8 @@ func sendRequest(topic string, queue int32, m *v2.Message) *codec.Command {
 	req.AddBytes("i", props)                     // properties
 	req.AddInt("j", 0)                           // reconsumeTimes
 	req.AddBool("k", false)                      // unitMode
-	req.AddBool("m", false)                      // batch
-	req.Body = m.Body
+	req.AddBool("m", len(batch) > 1)             // batch
+	req.Body = body
 	return req
 }
 

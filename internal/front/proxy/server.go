@@ -201,7 +201,12 @@ func (s *Server) Shutdown() error {
 	}
 
 	s.end()
-	late := time.AfterFunc(drainTime, s.grpc.Stop)
+	// Both ways of gRPC to stop wait for all handshakes, and a connection that sends nothing never ends its own.
+	s.port.hangUp(false)
+	late := time.AfterFunc(drainTime, func() {
+		s.port.hangUp(true)
+		s.grpc.Stop()
+	})
 	s.grpc.GracefulStop()
 	late.Stop()
 

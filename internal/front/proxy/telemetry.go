@@ -282,7 +282,7 @@ func (s *Server) NotifyClientTermination(
 		return &v2.NotifyClientTerminationResponse{Status: no}, nil
 	}
 	c.leaveLite(ctx)
-	c.leave()
+	c.leave(ctx)
 	return &v2.NotifyClientTerminationResponse{Status: statusOK}, nil
 }
 

@@ -21,7 +21,10 @@ func (s *Server) EndTransaction(
 
 // endTransaction does the work of EndTransaction, and returns the status for its answer.
 func (s *Server) endTransaction(ctx context.Context, req *v2.EndTransactionRequest) *v2.Status {
-	c, no := s.client(ctx)
+	c, no := s.changer(ctx)
+	if no == nil {
+		defer c.changing.Done()
+	}
 	if no != nil {
 		return no
 	}
@@ -123,7 +126,10 @@ func (s *Server) RecallMessage(
 	ctx context.Context,
 	req *v2.RecallMessageRequest,
 ) (*v2.RecallMessageResponse, error) {
-	c, no := s.client(ctx)
+	c, no := s.changer(ctx)
+	if no == nil {
+		defer c.changing.Done()
+	}
 	if no != nil {
 		return &v2.RecallMessageResponse{Status: no}, nil
 	}

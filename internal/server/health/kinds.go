@@ -171,12 +171,12 @@ var kinds = map[Kind]traits{
 		severity: Warning,
 		patience: 5 * time.Second,
 		effect:   "new topics, groups, lite topics and clients will soon be rejected",
-		action:   "raise the memory limit and restart the broker, or stop the consumers that do not acknowledge",
+		action:   "delete unused groups and topics, stop the consumers that do not acknowledge, or raise the memory limit and restart",
 	},
 	MemoryFull: {
 		severity: Critical,
-		effect:   "new topics, groups and lite topics are rejected, and soon new clients; stored messages are safe",
-		action:   "raise the memory limit and restart the broker, or stop the consumers that do not acknowledge",
+		effect:   "new topics, groups and lite topics are rejected; the clients of those that exist are served",
+		action:   "delete unused groups and topics, stop the consumers that do not acknowledge, or raise the memory limit and restart",
 	},
 	SettingsDiffer: {
 		severity: Warning,

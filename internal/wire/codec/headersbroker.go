@@ -107,6 +107,9 @@ type UnregisterClientHeader struct {
 	ConsumerGroup string `ext:"consumerGroup"`
 }
 
+// ExtRelease in UNREGISTER_CLIENT says that the consumer will not acknowledge the messages that it still holds.
+const ExtRelease = "release"
+
 // ConsumerGroupHeader is the header of GET_CONSUMER_LIST_BY_GROUP, NOTIFY_CONSUMER_IDS_CHANGED and
 // GET_CONSUMER_CONNECTION_LIST.
 type ConsumerGroupHeader struct {

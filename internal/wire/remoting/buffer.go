@@ -4,12 +4,13 @@ import (
 	"sync"
 
 	"rmq/internal/base/buffers"
+	"rmq/internal/base/memory"
 	"rmq/internal/wire/codec"
 )
 
 const (
 	// readBytes is the size of a reader's borrowed buffer.
-	readBytes = 64 << 10
+	readBytes = memory.ReadBuffer
 	// idleBytes is the most that a reader keeps of a cut frame while it waits for the rest.
 	idleBytes = 4 << 10
 	// A response of minOwnBytes to maxOwnBytes that its caller keeps is read into memory of its own, not copied there.
@@ -24,14 +25,38 @@ type inbox struct {
 	lent       bool // big holds a frame from the spool
 	start, end int  // b[start:end] is not yet served
 	req        codec.Command
-	base       []byte  // readBytes long
-	big        *[]byte // borrowed for a frame that does not fit into base; else nil
+	base       []byte         // readBytes long, or twice idleBytes
+	budget     *memory.Budget // that has granted base, unless the quota for requests counts it
+	big        *[]byte        // borrowed for a frame that does not fit into base; else nil
 }
 
-var inboxes = sync.Pool{New: func() any {
-	b := make([]byte, readBytes)
+var (
+	inboxes      = sync.Pool{New: func() any { return newInbox(readBytes) }}
+	smallInboxes = sync.Pool{New: func() any { return newInbox(2 * idleBytes) }}
+)
+
+func newInbox(size int) *inbox {
+	b := make([]byte, size)
 	return &inbox{b: b, base: b}
-}}
+}
+
+// getInbox is the one place where a connection gets memory for the bytes that it reads. budget is nil at a client.
+func getInbox(budget *memory.Budget) *inbox {
+	if budget != nil && !budget.BeginRead() {
+		return smallInboxes.Get().(*inbox)
+	}
+	in := inboxes.Get().(*inbox)
+	in.budget = budget
+	return in
+}
+
+// endRead returns the grant for base.
+func (in *inbox) endRead() {
+	if in.budget != nil {
+		in.budget.EndRead()
+		in.budget = nil
+	}
+}
 
 func (in *inbox) unserved() []byte { return in.b[in.start:in.end] }
 
@@ -92,6 +117,11 @@ func (in *inbox) release() {
 	in.start = 0
 	in.end = 0
 	in.shrink()
+	in.endRead()
+	if len(in.base) < readBytes {
+		smallInboxes.Put(in)
+		return
+	}
 	inboxes.Put(in)
 }
 

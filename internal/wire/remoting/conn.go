@@ -59,10 +59,11 @@ type Conn struct {
 	keeps bool   // the reader's: the last response was large and its caller has kept it, as with pulls
 	small []byte // at most idleBytes: a cut frame while the reader waits; in a pause, all that is not served
 
-	upload *upload       // the reader's; nil unless a frame arrives in the spool
-	kept   int64         // the reader's: the quota of its inbox
-	tcp    *net.TCPConn  // nil for other kinds
-	socket memory.Socket // the sweeper's
+	upload         *upload      // the reader's; nil unless a frame arrives in the spool
+	kept           int64        // the reader's: the quota of its inbox
+	tcp            *net.TCPConn // nil for other kinds
+	socket         *memory.Socket
+	greetedWithTLS bool // the reader's; its price is charged
 
 	unsent    atomic.Int64 // bytes queued and not with the kernel
 	crowded   atomic.Int32 // outboxes that wait for the peer beyond the quota

@@ -129,6 +129,7 @@ func (e *endpoint) add(c *Conn) error {
 	}
 	if c.tcp != nil && e.memory != nil {
 		c.socket = e.memory.Open(c.tcp)
+		e.memory.Charge(memory.Connection, 1)
 	}
 	c.index = len(e.conns)
 	e.conns = append(e.conns, c)
@@ -150,7 +151,13 @@ func (e *endpoint) forget(c *Conn) {
 	e.conns = e.conns[:last]
 	c.stats.addTo(&e.past)
 	e.dropSpare(c)
-	c.socket.Close()
+	if c.socket != nil {
+		c.socket.Close()
+		e.memory.Charge(memory.Connection, -1)
+		if c.greetedWithTLS {
+			e.memory.Charge(memory.Encryption, -1)
+		}
+	}
 	if c.home != nil {
 		e.dismiss(c)
 	}

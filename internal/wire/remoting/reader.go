@@ -62,6 +62,7 @@ type servingTransport interface {
 func (c *Conn) received(n int) {
 	c.stats.bytesIn.Add(int64(n))
 	c.active.Store(c.ep.clock.Load())
+	c.socket.Received(int64(n))
 }
 
 // readEnded returns the error of a read once the connection may be closed.
@@ -79,7 +80,7 @@ func (c *Conn) readEnded(err error) error {
 func (c *Conn) serveRead() error {
 	full := c.in.end == len(c.in.b) && !c.in.own
 	err := c.serve()
-	if !full && c.ep.holdReaders {
+	if c.ep.holdReaders {
 		c.unborrow() // the handler may wait for its store, on thousands of connections
 	}
 	c.ep.handler.Drained(c)
@@ -220,11 +221,11 @@ func (c *Conn) relieve() error {
 }
 
 // pause prepares a long wait in serve. It passes on the requests that the handler has gathered, gives the frames that others
-// queue meanwhile a writer, and keeps no more of the inbox than is in it.
+// queue meanwhile a writer, and returns the inbox if little is left in it.
 func (c *Conn) pause() {
 	c.ep.handler.Drained(c)
 	c.rest()
-	if in := c.in; in.big == nil && !in.own {
+	if in := c.in; in.big == nil && !in.own && len(in.unserved()) <= idleBytes {
 		c.small = append(c.small[:0], in.unserved()...)
 		c.in = nil
 		in.release()
@@ -250,12 +251,9 @@ func (c *Conn) idle() {
 // borrow gives the reader its inbox.
 func (c *Conn) borrow() *inbox {
 	if c.in == nil {
-		c.in = inboxes.Get().(*inbox)
+		c.in = getInbox(c.ep.memory)
 		c.in.end = copy(c.in.b, c.small)
 		c.small = c.small[:0]
-		if cap(c.small) > idleBytes {
-			c.small = nil
-		}
 	}
 	return c.in
 }

@@ -109,10 +109,14 @@ func NewServer(ctx context.Context, o ServerOptions) (*Server, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
+	if o.Memory == nil {
+		o.Memory = memory.NewBudget(0, nil, nil)
+		o.Memory.In, o.Memory.Out = memory.NewFlow(o.MaxReading, nil), memory.NewFlow(o.MaxUnsentAll, nil)
+	}
 	s := &Server{ep: endpoint{handler: o.Handler, log: o.Logger, limits: limits{
 		maxFrame:    o.MaxFrameBytes,
 		maxUnsent:   o.MaxUnsentBytes,
-		memory:      cmp.Or(o.Memory, &memory.Budget{In: memory.NewFlow(o.MaxReading, nil), Out: memory.NewFlow(o.MaxUnsentAll, nil)}),
+		memory:      o.Memory,
 		idleTimeout: o.IdleTimeout,
 		slowTimeout: o.SlowTimeout,
 		callTimeout: o.CallTimeout,
@@ -179,7 +183,7 @@ func (s *Server) serve(nc net.Conn, listener string) {
 	places, err := host.SpareDescriptors(nc)
 	if err == nil {
 		places = sparesWithoutMemory
-		err = s.ep.memory.Lacks(memory.Full, "further clients")
+		err = s.ep.memory.Lacks(memory.Connection, "further clients")
 	}
 	switch {
 	case err == nil:

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -168,9 +169,26 @@ func TestNoMemoryForClients(t *testing.T) {
 	}
 	early, late := newClient(t, remoting.ClientOptions{}), newClient(t, remoting.ClientOptions{})
 	require.NoError(t, send(early, request("a")))
-	b.SetState(int64(b.Limit))
+	b.Charge(budget.Connection, int(b.Limit))
 	require.NoError(t, send(early, request("b")))
 	require.NoError(t, send(late, codec.NewRequest(codec.RequestGetHealth)))
 	labtest.NeedsTuned(t) // elsewhere the close may come before the response
 	require.ErrorContains(t, send(late, request("c")), "no memory for further clients")
+}
+
+// Proves that a connection without a read buffer is served, whatever the size of its requests, and takes none from the others.
+func TestNoReadBuffer(t *testing.T) {
+	b := budget.NewBudget(budget.Least, nil, nil)
+	for b.BeginRead() {
+	}
+	all := b.ReadBuffers()
+	_, addr := newServer(t, remoting.ServerOptions{Memory: b, Handler: handlerFuncs{serve: echo}})
+	cl := newClient(t, remoting.ClientOptions{})
+	for _, size := range []int{1, 4000, 4100, 8100, 8200, 70_000, 1 << 20, 1} {
+		req := request(strings.Repeat("x", size))
+		resp, err := cl.Call(soon(t), addr, req)
+		require.NoError(t, err)
+		require.Equal(t, req.Body, resp.Body)
+	}
+	labtest.Eventually(t, time.Minute, "all memory is returned", func() bool { return b.In.Used() == 0 && b.ReadBuffers() == all })
 }

@@ -105,7 +105,7 @@ func (s *stream) deliver(o *outbox) bool {
 	defer peer.idle()
 
 	in := peer.borrow()
-	if in.end > 0 {
+	if in.end > 0 || len(o.buf) > len(in.b) {
 		return false // a large frame is arriving
 	}
 	in.end = copy(in.b, o.buf)

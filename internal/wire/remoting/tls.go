@@ -10,6 +10,7 @@ import (
 	"net"
 	"time"
 
+	"rmq/internal/base/memory"
 	"rmq/internal/server/certs"
 	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
@@ -46,6 +47,9 @@ func (c *Conn) greet() (secured bool, err error) {
 		c.in.start = 0
 		c.in.end = 0
 		c.unborrow()
+		if c.greetedWithTLS = c.socket != nil; c.greetedWithTLS {
+			c.ep.memory.Charge(memory.Encryption, 1)
+		}
 
 		serve := func(nc net.Conn) *tls.Conn { return tls.Server(nc, config) }
 		timeout := min(handshakeTimeout, c.ep.slowTimeout)

@@ -56,6 +56,7 @@ func (c *Conn) keepInbox(size int) bool {
 	ok := c.ep.memory.In.Keep(more)
 	if ok {
 		c.kept += more
+		c.in.endRead()
 	}
 	return ok
 }
@@ -123,6 +124,7 @@ func (c *Conn) loadUpload() error {
 	in.big = big
 	in.b = *big // nothing beyond the frame is read into it
 	in.lent = true
+	in.endRead()
 	in.start = 0
 	in.end = end
 	c.returnInbox()

@@ -5,7 +5,9 @@ package memory
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -57,14 +59,36 @@ func confine(t *testing.T, n *cluster.Node, limit int64) cgroup {
 	return g
 }
 
-// anonymous returns the bytes that the kernel cannot reclaim.
-func (g cgroup) anonymous() int64 {
-	text, _ := os.ReadFile(filepath.Join(g.dir, "memory.stat"))
-	for line := range strings.Lines(string(text)) {
-		if name, value, _ := strings.Cut(strings.TrimSpace(line), " "); name == "rss" || name == "anon" {
-			n, _ := strconv.ParseInt(value, 10, 64)
-			return n
+// pinned returns the bytes that the kernel cannot reclaim: anonymous memory, its own for the group, and that of sockets.
+func (g cgroup) pinned(pid int) map[string]float64 {
+	stat := figures(filepath.Join(g.dir, "memory.stat"))
+	if g.v2 {
+		return map[string]float64{"anonymous": stat["anon"], "kernel": stat["kernel"] - stat["slab_reclaimable"], "all sockets": stat["sock"]}
+	}
+	// Version 1 charges no sockets, and does not tell which of the kernel's memory is a cache.
+	status := figures(fmt.Sprintf("/proc/%d/status", pid))
+	const threadBytes, descriptorBytes = 24 * kb, 4 * kb
+	out, _ := exec.Command("ss", "-tmnpHO").Output() //nolint:noctx // it ends at once
+	var sockets, open float64
+	for _, f := range regexp.MustCompile(fmt.Sprintf(`pid=%d,.*skmem:\(r(\d+),.*,f(\d+),w(\d+),`, pid)).FindAllStringSubmatch(string(out), -1) {
+		open++
+		for _, text := range f[1:] {
+			n, _ := strconv.ParseFloat(text, 64)
+			sockets += n
 		}
 	}
-	return 0
+	kernel := status["VmPTE:"]*kb + status["Threads:"]*threadBytes + open*descriptorBytes
+	return map[string]float64{"anonymous": stat["rss"], "kernel": kernel, "all sockets": sockets}
+}
+
+// figures reads a file whose lines begin with a name and a number.
+func figures(path string) map[string]float64 {
+	all := map[string]float64{}
+	text, _ := os.ReadFile(path)
+	for line := range strings.Lines(string(text)) {
+		if f := strings.Fields(line); len(f) >= 2 {
+			all[f[0]], _ = strconv.ParseFloat(f[1], 64)
+		}
+	}
+	return all
 }

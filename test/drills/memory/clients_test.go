@@ -18,14 +18,17 @@ import (
 	"rmq/remoting/protocol"
 )
 
-// The topics. The audit reads all but idle and flood.
+// The topics. The audit reads all but idle, wide and flood.
 const (
 	small  = "small"
 	large  = "large"
 	idle   = "idle"
 	flood  = "flood"
 	lite   = "lite"
+	wide   = "wide"
 	queues = 4
+
+	wideQueues = 512
 )
 
 const (
@@ -54,7 +57,9 @@ var (
 var kinds = []kind{
 	{name: "producer", count: 600, every: 5 * time.Second, step: sends(small, 100, 2*kb)},
 	{name: "timed producer", count: 50, every: 5 * time.Second, step: sends(small, 100, 2*kb, "TIMER_DELAY_SEC", "2")},
-	{name: "transactional producer", count: 50, every: 5 * time.Second, step: (*client).transact},
+	{name: "transactional producer", count: 50, every: 5 * time.Second, step: transacts(small, kb)},
+	{name: "large transactional producer", count: 10, every: 40 * time.Second, step: transacts(large, 3*mb)},
+	{name: "wide producer", count: 2, every: 100 * time.Millisecond, step: (*client).sendWide},
 	{name: "lite producer", count: 20, every: 100 * time.Millisecond, step: (*client).sendLite},
 	{name: "batch producer", count: 1, every: 50 * time.Millisecond, step: (*client).sendBatch},
 	{name: "large producer", count: 30, every: 40 * time.Second, step: sends(large, 100*kb, 4*mb)},
@@ -74,6 +79,9 @@ var kinds = []kind{
 	{name: "paused pop consumer", count: 60, in: paused, once: true, step: pops(large, "", 8)},
 	{name: "pop consumer without acks", count: 2, every: 5 * time.Millisecond, step: pops(flood, "", 4)},
 	{name: "paused reader of messages", count: 10, in: paused, once: true, step: (*client).view},
+	{name: "consumer with large retries", count: 20, every: 40 * time.Second, step: sendsBack(1)},
+	{name: "consumer with large dead letters", count: 20, every: 40 * time.Second, step: sendsBack(-1)},
+	{name: "passing group of a wide topic", count: 2, every: 2 * time.Second, once: true, step: (*client).visit},
 	{name: "gRPC consumer", count: 100, grpc: receives(small, "grpc")},
 	{name: "large gRPC consumer", count: 2, every: time.Second, grpc: receives(large, "")},
 	{name: "slow gRPC consumer", count: 4, in: slow, grpc: receives(large, "")},
@@ -99,6 +107,10 @@ func (c *client) wait(ctx context.Context, mean time.Duration) bool {
 
 // run works until ctx ends.
 func (c *client) run(ctx context.Context) {
+	// Crowds leave no memory for new groups, so the others make theirs first.
+	if c.kind.count >= 200 {
+		run.Sleep(ctx, 3*retry, nil)
+	}
 	for c.wait(ctx, retry) && ctx.Err() == nil {
 		if err := c.session(ctx); err != nil && ctx.Err() == nil {
 			c.note(c.kind.name, err)
@@ -198,10 +210,36 @@ func (c *client) sendBatch(l link) error {
 	return err
 }
 
-func (c *client) transact(l link) error {
-	seq, body := c.body(kb)
+func (c *client) sendWide(l link) error {
+	_, err := l.call(sendRequest(wide, c.rnd.Int32N(wideQueues), 0, []byte("x")))
+	return err
+}
+
+// visit pops once under a new name. In time such groups use up the memory for lasting state.
+func (c *client) visit(l link) error {
+	return pops(wide, "visitor-"+strconv.FormatUint(c.rnd.Uint64(), 10), 1)(c, l)
+}
+
+// sendsBack returns the step of a consumer that fails at a large message.
+func sendsBack(level int) func(*client, link) error {
+	return func(c *client, l link) error {
+		req := codec.NewRequest(codec.RequestConsumerSendMsgBack)
+		req.AddInt("offset", c.largePos)
+		req.Add("group", "failing")
+		req.AddInt("delayLevel", int64(level))
+		_, err := l.call(req)
+		return err
+	}
+}
+
+func transacts(topic string, size int) func(*client, link) error {
+	return func(c *client, l link) error { return c.transact(l, topic, size) }
+}
+
+func (c *client) transact(l link, topic string, size int) error {
+	seq, body := c.body(size)
 	id := fmt.Sprintf("%032X", seq)
-	resp, err := l.call(sendRequest(small, c.queue, message.FlagPrepared, body, "TRAN_MSG", "true", "PGROUP", "producers", "UNIQ_KEY", id))
+	resp, err := l.call(sendRequest(topic, c.queue, message.FlagPrepared, body, "TRAN_MSG", "true", "PGROUP", "producers", "UNIQ_KEY", id))
 	if err != nil {
 		return err
 	}

@@ -95,6 +95,7 @@ func start(t *testing.T, repl string, limit int64) *mix {
 	topics := cluster.Topics{Client: admin, Names: []string{small, large, idle, flood, quiet}, Queues: queues}
 	require.NoError(t, topics.Make(ctx, m.addr, ""))
 	require.NoError(t, cluster.Topics{Client: admin, Names: []string{lite}, Queues: 1}.Make(ctx, m.addr, "+message.type=LITE"))
+	require.NoError(t, cluster.Topics{Client: admin, Names: []string{wide}, Queues: wideQueues}.Make(ctx, m.addr, ""))
 
 	seq, body := m.body(2 * mb)
 	resp, err := m.link(ctx, t).call(sendRequest(large, 0, 0, body))
@@ -168,6 +169,7 @@ func (m *mix) run(t *testing.T, length time.Duration) {
 			m.running.Go(func() { c.run(ctx) })
 		}
 	}
+	m.running.Go(func() { m.lateProducers(ctx, t) })
 	m.watch(ctx, t)
 	cancel()
 	m.running.Wait()
@@ -211,6 +213,17 @@ func (m *mix) lowRate(ctx context.Context, t *testing.T, producer, consumer link
 	assert.Less(t, slowest[1], sendTimeout)
 }
 
+// lateProducers connects anew every few seconds, and sends to a topic that exists. None may be rejected.
+func (m *mix) lateProducers(ctx context.Context, t *testing.T) {
+	for run.Sleep(ctx, 5*time.Second, nil) {
+		l := m.link(t.Context(), t)
+		seq, body := m.body(kb)
+		_, err := l.call(sendRequest(small, 0, 0, body))
+		m.note("late producer", m.sent(seq, err))
+		assert.NoError(t, errors.Join(err, l.Close()), "a producer that connects late")
+	}
+}
+
 // watch scrapes the brokers and follows their memory until ctx ends.
 func (m *mix) watch(ctx context.Context, t *testing.T) {
 	peaks := map[string]float64{}
@@ -224,7 +237,13 @@ func (m *mix) watch(ctx context.Context, t *testing.T) {
 		for i, n := range m.cluster.Nodes {
 			require.True(t, n.Running(), "%s has ended:\n%s", n.ID, n.LastLines())
 			peak := func(name string, bytes float64) { peaks[n.ID+" "+name] = max(peaks[n.ID+" "+name], bytes) }
-			peak("anonymous", float64(m.groups[i].anonymous()))
+			var sum float64
+			for name, bytes := range m.groups[i].pinned(n.PID()) {
+				peak(name, bytes)
+				sum += bytes
+			}
+			peak("anonymous, kernel and sockets", sum)
+			assert.Less(t, sum, float64(m.limit), n.ID)
 			page, err := n.Page(ctx, "/metrics")
 			m.note("scrape", errors.Join(err, ctx.Err()))
 			for _, f := range share.FindAllStringSubmatch(string(page), -1) {

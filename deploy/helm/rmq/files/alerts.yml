@@ -171,8 +171,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has no memory for new topics, groups or clients"
-          action: "Raise its memory limit and restart it, or stop the consumers that do not acknowledge."
+          summary: "{{ $labels.instance }} has no memory for new topics or groups"
+          action: "Delete unused groups and topics, stop the consumers that do not acknowledge, or raise its memory limit and restart it."
       - alert: RmqDescriptorsLow
         expr: rmq_condition{kind="descriptors-low"}
         for: 5m

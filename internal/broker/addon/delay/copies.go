@@ -22,11 +22,20 @@ type copySearch struct {
 // hostSlack is the difference in size between two copies if the address of one broker is IPv4 and that of the other IPv6.
 const hostSlack = 12
 
-// hasCopy reports whether the destination of the waiting record rec has the record encoded already.
-func (s *ScheduleService) hasCopy(ctx context.Context, level int, rec, encoded []byte) bool {
+// origin is the place and the store time of a waiting record.
+type origin struct{ pos, stored int64 }
+
+func originOf(rec []byte) origin {
+	var m message.Record
+	_ = message.ParseRecord(rec, &m) // one that is corrupt is not delivered
+	return origin{m.PhysicalOffset, m.StoreTimestamp}
+}
+
+// hasCopy reports whether the destination of a waiting record has the record encoded already.
+func (s *ScheduleService) hasCopy(ctx context.Context, level int, waiting origin, encoded []byte) bool {
 	search := &s.searches[level]
-	var waiting, want message.Record
-	if search.over || message.ParseRecord(rec, &waiting) != nil || message.ParseRecord(encoded, &want) != nil {
+	var want message.Record
+	if search.over || message.ParseRecord(encoded, &want) != nil {
 		return false
 	}
 	if search.next == nil {
@@ -36,14 +45,14 @@ func (s *ScheduleService) hasCopy(ctx context.Context, level int, rec, encoded [
 
 	// A copy follows its original in the log, so the search needs the bucket only if the original came from there.
 	store := s.local
-	if waiting.PhysicalOffset < store.Min() {
+	if waiting.pos < store.Min() {
 		store = s.store
 	}
 	queue := engine.QueueName{Topic: string(want.Topic), ID: want.QueueID}
 	offset, known := search.next[queue]
 	var err error
 	if !known {
-		offset, err = store.OffsetByTime(queue.Topic, queue.ID, s.earliestCopy(level, &waiting), engine.LowerBound)
+		offset, err = store.OffsetByTime(queue.Topic, queue.ID, s.earliestCopy(level, waiting), engine.LowerBound)
 	}
 	for err == nil && !search.over && ctx.Err() == nil {
 		var entries []format.CQEntry
@@ -52,7 +61,7 @@ func (s *ScheduleService) hasCopy(ctx context.Context, level int, rec, encoded [
 		}
 		for _, e := range entries {
 			offset++
-			fits := e.Offset > waiting.PhysicalOffset && max(e.Size-want.Size, want.Size-e.Size) <= hostSlack
+			fits := e.Offset > waiting.pos && max(e.Size-want.Size, want.Size-e.Size) <= hostSlack
 			if fits && s.isCopyAt(e.Offset, &want) {
 				search.next[queue] = offset
 				return true
@@ -64,11 +73,11 @@ func (s *ScheduleService) hasCopy(ctx context.Context, level int, rec, encoded [
 }
 
 // earliestCopy returns the earliest store time that a copy of a waiting record can have.
-func (s *ScheduleService) earliestCopy(level int, waiting *message.Record) int64 {
+func (s *ScheduleService) earliestCopy(level int, waiting origin) int64 {
 	if s.clockSteps().LastBack() != 0 {
-		return waiting.StoreTimestamp
+		return waiting.stored
 	}
-	return waiting.StoreTimestamp + s.delays[level].Milliseconds()
+	return waiting.stored + s.delays[level].Milliseconds()
 }
 
 // isCopyAt reports whether the record at pos is the message want.

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"rmq/engine"
+	"rmq/internal/base/memory"
 	"rmq/internal/broker/addon/delay/timer"
 	"rmq/internal/broker/core/env"
 	"rmq/internal/broker/core/feature"
@@ -120,6 +121,9 @@ func (svc *Service) Routes(m *rpc.Mux) {
 	admin(codec.RequestGetTimerMetrics, acl.Cluster(acl.Get), rpc.Handle(svc.timerMetrics))
 	admin(codec.RequestSwitchTimerEngine, acl.Cluster(acl.Update), rpc.Handle(svc.switchTimerEngine))
 }
+
+// Count implements [feature.Feature].
+func (svc *Service) Count(b *memory.Bill) { b.Add(memory.Timer, svc.Timer.Near()) }
 
 // Load implements [feature.Feature].
 func (svc *Service) Load() (err error) {

@@ -424,6 +424,7 @@ func (s *ScheduleService) deliverRun(ctx context.Context, level int, offset int6
 	if due == 0 {
 		return offset, nil
 	}
+	var origins []origin
 	r.Each(func(rec []byte) {
 		if len(as) == due {
 			return
@@ -433,11 +434,15 @@ func (s *ScheduleService) deliverRun(ctx context.Context, level int, offset int6
 			s.undeliverable(message.TopicSchedule, level, offset+int64(len(as)), 1, err)
 			encoded = nil
 		}
-		if encoded != nil && s.hasCopy(ctx, level, rec, encoded) {
-			encoded = nil
-		}
 		as = append(as, &engine.Append{Record: encoded})
+		origins = append(origins, originOf(rec))
 	})
+	r.Release() // the search reads the log too
+	for i, a := range as {
+		if a.Record != nil && s.hasCopy(ctx, level, origins[i], a.Record) {
+			a.Record = nil
+		}
+	}
 	if ctx.Err() != nil {
 		return offset, ctx.Err() // the search was cut short
 	}

@@ -23,9 +23,8 @@ const rewriteShare = 2
 
 // newTimer makes the service that delivers timed messages.
 func (svc *Service) newTimer() (*timer.Service, error) {
-	const timerBytes = 40 // of a message in memory
 	s := timer.New(timer.Options{
-		Memory:    int(svc.Memory.Limit.Of(memory.Timers) / timerBytes),
+		Memory:    int(svc.Memory.Limit.Of(memory.Timers) / memory.Timer.Bytes),
 		Store:     timerStore{msgstore.Fenced{Store: svc.store}, svc.store.Local(), svc.store.Backend},
 		Read:      svc.store.Read,
 		Queue:     svc.meta.HomeOf,

@@ -125,7 +125,7 @@ func (h *Inheritance) each(
 
 // with calls f with one message, unless the log no longer has it.
 func (h *Inheritance) with(q groupQueue, offset int64, f func(r *message.Record) error) error {
-	rec, err := h.Svc.store.RecordAt(q.topic, q.id, offset)
+	rec, err := h.Svc.Pops.record(q.topic, q.id, offset)
 	if err != nil {
 		return err
 	}
@@ -290,22 +290,15 @@ func (h *Inheritance) original(topic string, retry *message.Record) (id int32, o
 	key := retry.Properties.Get(message.PropUniqKey)
 	found, _ := h.Svc.store.QueryKey(topic, string(key), originalsPerKey, 0, math.MaxInt64) // there may be no index
 	for _, pos := range found {
-		r, _ := h.Svc.meta.Lookup(pos) // it may have expired
-		r.Each(func(rec []byte) {
-			var m message.Record
-			if message.ParseRecord(rec, &m) != nil || string(m.Topic) != topic {
-				return
-			}
-			same := bytes.Equal(m.Properties.Get(message.PropUniqKey), key) && bytes.Equal(m.Body, retry.Body)
+		_ = h.Svc.meta.Lookup(pos, func(m *message.Record) error { // it may have expired
+			same := string(m.Topic) == topic && bytes.Equal(m.Properties.Get(message.PropUniqKey), key) && bytes.Equal(m.Body, retry.Body)
 			// The index also has the messages of an earlier topic of this name.
 			entries, _ := h.Svc.store.Backend.Entries(topic, m.QueueID, m.QueueOffset, 1)
 			if same && len(entries) == 1 && entries[0].Offset == pos {
-				id = m.QueueID
-				offset = m.QueueOffset
-				ok = true
+				id, offset, ok = m.QueueID, m.QueueOffset, true
 			}
+			return nil
 		})
-		r.Release()
 		if ok {
 			break
 		}

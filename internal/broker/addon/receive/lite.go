@@ -278,7 +278,7 @@ func (s *liteTopics) Count() (n int) {
 func (s *liteTopics) Admit(topic string, records []byte) *reject.Error {
 	c := s.svc.Conf()
 	full := c.LiteQuota && s.Count() >= c.MaxLiteTopics
-	short := s.svc.Memory.Level() >= memory.Short
+	short := !s.svc.Memory.Fits(memory.LiteTopic)
 	var m message.Record
 	for ; len(records) > 0 && message.ParseRecord(records, &m) == nil; records = records[m.Size:] {
 		name := m.Properties.Get(message.PropLiteTopic)
@@ -289,7 +289,7 @@ func (s *liteTopics) Admit(topic string, records []byte) *reject.Error {
 			return reject.New(protocol.ResponseMessageIllegal, "the message is illegal: "+err.Error())
 		}
 		if short && !s.exists(topic, lite.IDOf(name)) {
-			if err := s.svc.Memory.Lacks(memory.Short, "a new lite topic"); err != nil {
+			if err := s.svc.Memory.Lacks(memory.LiteTopic, "a new lite topic"); err != nil {
 				return reject.New(protocol.ResponseLmqQuotaExceeded, err.Error())
 			}
 		}

@@ -15,6 +15,7 @@ import (
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/wire/codec"
+	"rmq/message"
 	"rmq/remoting/protocol"
 )
 
@@ -472,13 +473,13 @@ func (svc *Service) describeLiteTopic(info *codec.LiteGroupInfo, x *lite.Index, 
 func (svc *Service) describeLags(b lite.Binding, lags []liteLag) []codec.LiteLag {
 	all := []codec.LiteLag{}
 	for _, lag := range lags {
-		rec, _ := svc.store.RecordAt(b.Topic, lite.Queue, lag.oldest)
-		if rec == nil {
+		m, _ := svc.store.HeadAt(b.Topic, lite.Queue, lag.oldest)
+		if m == nil {
 			continue // retention has just removed it, or it cannot be read
 		}
-		stored := svc.store.StoreTimeOr(b.Topic, lite.Queue, lag.oldest, -1)
+		stored := m.StoreTimestamp
 		all = append(all, codec.LiteLag{
-			LiteTopic:                   string(LiteTopicOf(rec)),
+			LiteTopic:                   string(m.Properties.Get(message.PropLiteTopic)),
 			LagCount:                    lag.count,
 			EarliestUnconsumedTimestamp: stored,
 		})

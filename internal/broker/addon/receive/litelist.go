@@ -8,6 +8,7 @@ import (
 
 	"rmq/internal/broker/addon/receive/lite"
 	"rmq/internal/wire/codec"
+	"rmq/message"
 )
 
 // The index has no names, so a listing reads a message of each lite topic. These limits keep it cheap.
@@ -50,11 +51,11 @@ func (svc *Service) listLiteTopics(info *codec.ParentTopicInfo, x *lite.Index, h
 			info.MoreLiteTopics = true
 			return
 		}
-		rec, _ := svc.store.RecordAt(h.Topic, lite.Queue, last)
-		if rec == nil {
+		m, _ := svc.store.HeadAt(h.Topic, lite.Queue, last)
+		if m == nil {
 			continue // retention has just removed it, or it cannot be read
 		}
-		name := string(LiteTopicOf(rec))
+		name := string(m.Properties.Get(message.PropLiteTopic))
 		if name != h.Find && strings.Contains(strings.ToLower(name), find) {
 			list(name)
 		}

@@ -63,6 +63,7 @@ func (svc *Service) popLite(c *remoting.Conn, req *codec.Command) *codec.Command
 	}
 	if h.Hold {
 		call.h.Hold = h.ClientID
+		call.oneQueue = !h.OneEach
 	}
 
 	group, err := svc.liteGroup(h.ConsumerGroup, h.Topic, h.ClientID)
@@ -275,7 +276,7 @@ func (p *liteCall) fresh(
 	}
 	size := p.body.bytes
 	for _, m := range all {
-		rec, err := p.s.record(q, m.Offset)
+		rec, err := p.s.record(q.Topic, q.ID, m.Offset)
 		if err != nil {
 			return records, err
 		}

@@ -51,15 +51,9 @@ func (s *liteTopics) originOf(parent string, d *msgstore.Draft) (offset int64, f
 	if err != nil {
 		return 0, false
 	}
-	r, err := s.svc.meta.Lookup(id.Pos)
-	defer r.Release()
+	m, err := s.svc.meta.Head(id.Pos)
 	if err != nil {
 		return 0, false
 	}
-	r.Each(func(rec []byte) {
-		var m message.Record
-		found = message.ParseRecord(rec, &m) == nil && string(m.Topic) == parent
-		offset = m.QueueOffset
-	})
-	return offset, found
+	return m.QueueOffset, string(m.Topic) == parent
 }

@@ -84,7 +84,7 @@ func (svc *Service) subscribeLite(x *rpc.Exchange, _ *rpc.NoHeader) error {
 		err = svc.changeSubscription(x.Conn, &b.SubscriptionSet[i])
 	}
 	if quota, ok := errors.AsType[*lite.QuotaError](err); ok {
-		lack := svc.Memory.Lacks(memory.Short, "further subscriptions to lite topics")
+		lack := svc.Memory.Lacks(memory.LiteReader, "further subscriptions to lite topics")
 		return reject.Errorf(protocol.ResponseLiteSubscriptionQuotaExceeded, "%v", cmp.Or[error](lack, quota))
 	}
 	if err != nil {
@@ -120,7 +120,7 @@ func (svc *Service) changeSubscription(conn *remoting.Conn, s *codec.LiteSubscri
 		Quota:     int(codec.LiteQuota(group)),
 		Limit:     svc.Conf().MaxLiteSubscriptions,
 	}
-	if svc.Memory.Level() >= memory.Short {
+	if !svc.Memory.Fits(memory.LiteReader) {
 		_, subscriptions := svc.Lites.subs.Len()
 		r.Limit = min(r.Limit, subscriptions)
 	}

@@ -117,7 +117,9 @@ func (svc *Service) ackMessage(_ *rpc.Exchange, h *codec.AckMessageHeader) error
 	case err != nil:
 		return err
 	case h.DeadLetter:
-		if err := svc.Pops.toDeadLetters(d); err != nil {
+		aside := svc.mux.StepAside(rpc.FamilyAck)
+		err := svc.Pops.toDeadLetters(d)
+		if aside.Return(); err != nil {
 			return err
 		}
 	case !d.q.Ack(d.offset, d.taken):

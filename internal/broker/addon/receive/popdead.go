@@ -86,18 +86,11 @@ func (s *PopState) setAside(q *pop.Queue, offset int64, why error) {
 
 // Bury copies a message to the dead letters of its group, unless retention has removed it.
 func (s *PopState) Bury(q *pop.Queue, offset int64, times int32) error {
-	svc := s.svc
-	rec, err := s.record(q, offset)
-	if err != nil {
-		return err
+	found, err := s.svc.store.RecordAt(q.Topic, q.ID, offset, func(m *message.Record) error {
+		return s.svc.meta.StoreDeadLetter(q.Group, m, times)
+	})
+	if !found && err == nil {
+		s.svc.store.Missed(evidence.DropWaiting, q.Group, q.Topic, q.ID, offset, 1)
 	}
-	if rec == nil {
-		svc.store.Missed(evidence.DropWaiting, q.Group, q.Topic, q.ID, offset, 1)
-		return nil
-	}
-	var m message.Record
-	if err := message.ParseRecord(rec, &m); err != nil {
-		return err
-	}
-	return svc.meta.StoreDeadLetter(q.Group, &m, times)
+	return err
 }

@@ -66,13 +66,14 @@ func (s *popHolds) occupy(p *popCall) bool {
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
 	cs := p.cs
-	noMemory := cs.popPlaces+places > longpoll.Granted && s.svc.Memory.Level() >= memory.Full
+	noMemory := cs.popPlaces+places > longpoll.Granted && !s.svc.Memory.Fits(memory.WaitingPop)
 	if s.closed || noMemory || cs.popPlaces+places > MaxPopHolds-s.N {
 		return false
 	}
 	p.places = places
 	cs.popPlaces += places
 	s.N += places
+	s.svc.Memory.Charge(memory.WaitingPop, places)
 	return true
 }
 
@@ -85,6 +86,7 @@ func (s *popHolds) vacate(p *popCall) {
 
 func (s *popHolds) vacateLocked(p *popCall) {
 	s.N -= p.places
+	s.svc.Memory.Charge(memory.WaitingPop, -p.places)
 	p.cs.popPlaces -= p.places
 	p.places = 0
 }

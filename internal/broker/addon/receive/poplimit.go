@@ -16,6 +16,7 @@ type popLimit struct {
 	counting sync.Mutex                     // an older count must not replace a newer one
 	full     atomic.Pointer[map[string]int] // the groups at the limit, with their unacknowledged messages
 	popped   atomic.Int64                   // see notePopped
+	open     atomic.Int64                   // of all groups
 	warned   run.Seldom
 }
 
@@ -24,8 +25,7 @@ const grantedUnacked = 1024
 
 // mostOpen returns the unacknowledged messages of all groups that fit into their share of memory.
 func (s *PopState) mostOpen() int64 {
-	const messageBytes = 96
-	return s.svc.Memory.Limit.Of(memory.Unacked) / messageBytes
+	return s.svc.Memory.Limit.Of(memory.Unacked) / memory.Delivery.Bytes
 }
 
 // notePopped counts again between two periods, if so much was popped that the share could be far exceeded by the next.
@@ -46,15 +46,19 @@ func (s *PopState) CountOpen() {
 	limit := s.svc.Conf().MaxUnacked
 	full := map[string]int{}
 	total := 0
-	if (limit > 0 || s.svc.Memory.Limit > 0) && s.svc.lead.Leads() {
+	if limit > 0 && s.svc.lead.Leads() || s.svc.Memory.Limit > 0 {
 		for _, q := range s.Table.All() {
 			open := q.Open()
 			full[q.Group] += open
 			total += open
 		}
 	}
+	s.limit.open.Store(int64(total))
+	if !s.svc.lead.Leads() {
+		clear(full)
+	}
 	why := "check its consumers, or raise maxUnackedMessagesPerGroup"
-	short := s.svc.Memory.Level() >= memory.Short || int64(total) >= s.mostOpen()
+	short := !s.svc.Memory.Fits(memory.Topic) || int64(total) >= s.mostOpen()
 	if short && (limit == 0 || limit > grantedUnacked) {
 		limit = grantedUnacked
 		why = "check its consumers, or raise the memory limit"

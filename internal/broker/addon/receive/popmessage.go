@@ -64,7 +64,10 @@ type popCall struct {
 	ranked bool    // that is the order of priority
 	wants  popWish
 	cold   bool // the next run is on the executor that may wait for the bucket or for memory
-	places int  // that it takes while it waits; under the lock of popHolds
+	// oneQueue is set for an ordered push consumer. It works through a response message by message, and retries in place, so
+	// one that fails would hold up the other queues of its response.
+	oneQueue bool
+	places   int // that it takes while it waits; under the lock of popHolds
 
 	user  string       // whose quota applies
 	grant quota.Grant  // from reserve until settle or a rejection
@@ -207,10 +210,17 @@ func (p *popCall) check() *reject.Error {
 	if h.OrderOfGroup && p.filter.Group.ConsumeMessageOrderly {
 		h.Order = true
 	}
+	p.oneQueue = h.Order && h.Hold != ""
 	if h.QueueID >= p.filter.Topic.ReadQueueNums {
 		remark := fmt.Sprintf("queueId[%d] is illegal, topic:[%s] topicConfig.readQueueNums:[%d]",
 			h.QueueID, h.Topic, p.filter.Topic.ReadQueueNums)
 		return reject.New(protocol.ResponseInvalidParameter, remark)
+	}
+
+	if p.wants == toTake {
+		if err := svc.clients.Admit(h.ConsumerGroup, p.filter.Topic, true); err != nil {
+			return reject.Of(err)
+		}
 	}
 
 	// The filter has only the hashes of the tags. accepts needs the tags themselves.
@@ -362,7 +372,7 @@ func (p *popCall) readsCold() bool {
 
 // filled reports whether the answer takes no more messages.
 func (p *popCall) filled() bool {
-	return p.room() <= 0 || p.body.bytes >= p.mostBytes() || p.alone || p.beyond > 0
+	return p.oneQueue && p.count > 0 || p.room() <= 0 || p.body.bytes >= p.mostBytes() || p.alone || p.beyond > 0
 }
 
 // hasRoomFor reports whether records fit into the answer. Only a single message may exceed maxPopBytes.
@@ -660,7 +670,7 @@ func (p *popCall) redelivery(q *pop.Queue, m pop.Again, last int32) ([]byte, err
 		return nil, nil
 	}
 
-	rec, err := p.s.record(q, m.Offset)
+	rec, err := p.s.record(q.Topic, q.ID, m.Offset)
 	switch {
 	case p.wants == toLook, err != nil && p.h.Order:
 		return rec, err
@@ -843,9 +853,4 @@ func (p *popCall) refuseWith(no *reject.Error) {
 		return
 	}
 	rpc.Reply(p.conn, p.req, no)
-}
-
-// record reads one message of a queue.
-func (s *PopState) record(q *pop.Queue, offset int64) ([]byte, error) {
-	return s.svc.store.RecordAt(q.Topic, q.ID, offset)
 }

@@ -7,11 +7,9 @@ import (
 	"time"
 
 	"rmq/internal/broker/addon/receive/pop"
-	"rmq/internal/broker/core/rpc"
 	"rmq/internal/broker/core/tablelog"
 	"rmq/internal/broker/core/tables"
 	"rmq/internal/wire/codec"
-	"rmq/internal/wire/remoting"
 	"rmq/message"
 )
 
@@ -229,9 +227,8 @@ func (s *PopState) takeOver() {
 func (s *PopState) lastWritten() int64 {
 	queue := s.svc.tables.Table(PopName).Queue()
 	_, high, _ := s.svc.store.QueueRange(tablelog.Topic, queue)
-	rec, _ := s.svc.store.RecordAt(tablelog.Topic, queue, high-1) // without it, all deliveries are in doubt
-	var m message.Record
-	if message.ParseRecord(rec, &m) != nil {
+	m, _ := s.svc.store.HeadAt(tablelog.Topic, queue, high-1) // without it, all deliveries are in doubt
+	if m == nil {
 		return 0
 	}
 	if m.BornTimestamp != 0 { // by the clock of receipts, from which store times differ after a step
@@ -253,69 +250,6 @@ func (s *PopState) Confirm() {
 	}
 }
 
-// recentPop is an answer whose messages a client holds.
-type recentPop struct {
-	queues []*pop.Queue
-	taken  int64 // the time in the receipts, in Unix milliseconds
-	at     time.Time
-}
-
-const (
-	// PopAnswer is the age from which an answer counts as received when its connection ends.
-	PopAnswer = 5 * time.Second
-	// PopDoubt is the time after which the messages of a newer answer are redelivered, unless they are acknowledged.
-	PopDoubt = 30 * time.Second
-)
-
-// note remembers an answer that is about to be sent.
-func (s *PopState) note(c *remoting.Conn, queues []*pop.Queue, taken int64) {
-	cs := s.svc.Conns.Of(rpc.StateOf(c))
-	now := time.Now()
-	s.answered.Store(taken)
-
-	cs.Mu.Lock()
-	old := slices.IndexFunc(cs.Pops, func(r recentPop) bool {
-		return now.Sub(r.at) < PopAnswer
-	})
-	if old < 0 {
-		old = len(cs.Pops)
-	}
-	cs.Pops = append(cs.Pops[old:], recentPop{
-		queues: queues,
-		taken:  taken,
-		at:     now,
-	})
-	cs.Mu.Unlock()
-
-	// If the connection has closed already, the call of doubt at its end has missed this answer.
-	select {
-	case <-c.Done():
-		s.doubt(cs)
-	default:
-	}
-}
-
-// doubt is called when a connection has ended, because the client may not have received the newest answers.
-func (s *PopState) doubt(cs *popConn) {
-	cs.Mu.Lock()
-	recent := cs.Pops
-	cs.Pops = nil
-	cs.Mu.Unlock()
-
-	if s.svc.lead.NotReady() != nil { // the next leader doubts them: see takeOver
-		return
-	}
-	for _, r := range recent {
-		if time.Since(r.at) >= PopAnswer {
-			continue
-		}
-		for _, q := range r.queues {
-			due := s.Now().Add(PopDoubt).UnixMilli()
-			q.Doubt(r.taken, r.taken, due)
-		}
-	}
-}
-
 // Current returns the state of a group in a queue that it pops. It returns nil if the group has never popped the queue,
 // or if the table of offsets is newer: members have pulled since, or a reset is pending.
 func (s *PopState) Current(group, topic string, id int32) *pop.Queue {
@@ -328,4 +262,13 @@ func (s *PopState) Current(group, topic string, id int32) *pop.Queue {
 		return nil
 	}
 	return q
+}
+
+// record returns a copy of a message, nil if it is proven gone. The caller has the memory for it.
+func (s *PopState) record(topic string, id int32, offset int64) (rec []byte, err error) {
+	_, err = s.svc.store.RecordAt(topic, id, offset, func(m *message.Record) error {
+		rec = slices.Clone(m.Bytes())
+		return nil
+	})
+	return rec, err
 }

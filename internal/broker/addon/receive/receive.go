@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"rmq/engine"
+	"rmq/internal/base/memory"
 	"rmq/internal/base/run"
 	"rmq/internal/broker/core/clients"
 	"rmq/internal/broker/core/env"
@@ -64,6 +65,7 @@ type popConn struct {
 	Mu     sync.Mutex
 	Pops   []recentPop    // the latest pop answers whose messages clients still have
 	inLine map[int32]bool // the opaques of the pops that wait for a quota, unless they are cancelled
+	left   leaver         // its client, if that has said goodbye
 
 	popPlaces int // of its waiting pops; guarded by the lock of popHolds
 }
@@ -100,6 +102,8 @@ func New(
 	svc.meta.OnEmptied = svc.Lites.reset
 	sends.AdmitLite = svc.Lites.Admit
 	sends.RetryLite = svc.Lites.Reopen
+	members.OnGoodbye = svc.Pops.goodbye
+	members.PopPlaces = svc.Pops.Table.Len
 	groups.Pops = popTracker{svc.Pops}
 	groups.Lites = liteTracker{svc.Lites}
 
@@ -180,6 +184,18 @@ func (svc *Service) Run(g *run.Group) {
 		svc.Pops.Confirm()
 	})
 	g.Go("lite topics", svc.Lites.run)
+}
+
+// Count implements [feature.Feature].
+func (svc *Service) Count(b *memory.Bill) {
+	b.Add(memory.Delivery, int(svc.Pops.limit.open.Load()))
+	positions := 0
+	for _, n := range svc.Pops.Table.Resting() {
+		positions += n
+	}
+	b.Add(memory.LiteTopic, svc.Lites.Count()+positions/2)
+	_, subscriptions := svc.Lites.subs.Len()
+	b.Add(memory.LiteReader, subscriptions)
 }
 
 // Arrive is called for new records in watched queues. It reports whether pops still wait, and does not block.

@@ -8,6 +8,7 @@ import (
 	"rmq/internal/broker/core/clients"
 	"rmq/internal/broker/core/progress"
 	"rmq/internal/wire/codec"
+	"rmq/message"
 )
 
 // popTracker implements [progress.Pops].
@@ -75,11 +76,11 @@ func (t liteTracker) Groups() map[string][]string { return t.svc.LiteGroups() }
 func (t liteTracker) Save() error                 { return t.saver.Save() }
 
 func (t liteTracker) IsConsumed(group, topic string, queueID int32, offset int64) (bool, error) {
-	rec, err := t.svc.store.RecordAt(topic, queueID, offset)
-	if rec == nil {
+	m, err := t.svc.store.HeadAt(topic, queueID, offset)
+	if m == nil {
 		return false, err
 	}
-	at := t.PositionOf(lite.Binding{Group: group, Topic: topic}, lite.IDOf(LiteTopicOf(rec)))
+	at := t.PositionOf(lite.Binding{Group: group, Topic: topic}, lite.IDOf(m.Properties.Get(message.PropLiteTopic)))
 	return offset < at.Next && !slices.Contains(at.Open, offset), nil
 }
 

@@ -53,6 +53,7 @@ type Service struct {
 
 	bucket     objectstore.Bucket // nil without a bucket
 	tier       *tier.Tier         // likewise
+	buffers    int64              // the most bytes of uploads and of the cache
 	complained run.Seldom
 	failures   health.Counter
 	lossMillis atomic.Int64 // see measureLoss
@@ -154,6 +155,7 @@ func (svc *Service) Archive() (_ engine.Archive, err error) {
 	limit := svc.Memory.Limit
 	o.ObjectBytes = min(o.ObjectBytes, limit.Of(memory.Uploads)/int64(o.Uploads))
 	o.CacheBytes = min(o.CacheBytes, limit.Of(memory.Cache)/2)
+	svc.buffers = o.ObjectBytes*int64(o.Uploads) + 2*o.CacheBytes
 	svc.tier = tier.New(o)
 	svc.tier.Presume(filed, svc.Tasks)
 	return svc.tier, nil
@@ -222,6 +224,9 @@ func (svc *Service) tablesAt(queues []engine.QueueOffset) (all []tier.Table, err
 	}
 	return all, err
 }
+
+// Count implements [feature.Feature].
+func (svc *Service) Count(b *memory.Bill) { b.Add(memory.Buffer, int(svc.buffers)) }
 
 // Load implements [feature.Feature].
 func (svc *Service) Load() error {

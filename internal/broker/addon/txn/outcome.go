@@ -62,7 +62,10 @@ func (svc *Service) endHere(c *remoting.Conn, req *codec.Command, h *codec.EndTr
 	ctx, cancel := context.WithTimeout(context.Background(), svc.AppendWait())
 	defer cancel()
 	e := endOf(h)
-	responds, err := svc.produce.Submit(c, req, e, func(dst []byte) ([]byte, error) { return svc.Transact.End(ctx, e, dst) })
+	if !svc.store.ColdAt(e.Pos) {
+		defer svc.mux.StepAside(rpc.FamilyTransaction).Return()
+	}
+	responds, err := svc.produce.Submit(ctx, c, req, e, func(dst []byte) ([]byte, error) { return svc.Transact.End(ctx, e, dst) })
 	if responds {
 		return nil
 	}
@@ -77,7 +80,8 @@ func (svc *Service) endNow(c *remoting.Conn, req *codec.Command) bool {
 		return false
 	}
 	outcome := message.SysFlag(h.CommitOrRollback)
-	if outcome != message.FlagCommit && outcome != message.FlagRollback || svc.store.ColdAt(h.CommitLogOffset) {
+	mayWait := svc.store.ColdAt(h.CommitLogOffset) || svc.Memory.Records.Contended() || svc.produce.Full()
+	if outcome != message.FlagCommit && outcome != message.FlagRollback || mayWait {
 		return false
 	}
 

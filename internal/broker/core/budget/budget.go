@@ -1,10 +1,10 @@
-// Package budget measures the memory of a broker against its shares, and reports it. See package memory.
+// Package budget counts the memory of a broker against its shares, and reports it. See package memory.
 package budget
 
 import (
 	"cmp"
-	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"rmq/engine"
@@ -23,16 +23,21 @@ type Service struct {
 	*env.Env
 	store   *msgstore.Store
 	storing func() int64
+	count   func(*memory.Bill)
 	trouble run.Seldom
+	heap    atomic.Int64 // the state as measured
 }
 
-// New returns the feature. storing returns the bytes of the sends that wait to be stored.
-func New(e *env.Env, store *msgstore.Store, storing func() int64) *Service {
-	return &Service{Env: e, store: store, storing: storing}
+// New returns the feature. storing returns the bytes of the sends that wait to be stored, and count counts the state of all features.
+func New(e *env.Env, store *msgstore.Store, storing func() int64, count func(*memory.Bill)) *Service {
+	return &Service{Env: e, store: store, storing: storing, count: count}
 }
 
 // trimPeriod is the time between two checks whether the spool is still needed.
 const trimPeriod = 5 * time.Second
+
+// stuckPeriod is longer than a healthy append takes.
+const stuckPeriod = 10 * time.Second
 
 // Run implements [feature.Feature].
 func (svc *Service) Run(g *run.Group) {
@@ -45,12 +50,41 @@ func (svc *Service) Run(g *run.Group) {
 			svc.Log.Warn("the spool cannot be removed", "err", err)
 		}
 	})
-	if memory.Governed() && svc.Memory.Limit > 0 {
-		g.Go("memory", func(ctx context.Context) error {
-			svc.Memory.Measure(ctx, svc.buffers)
-			return nil
-		})
+	env.GoEvery(g, "records", stuckPeriod, func() {
+		if svc.Memory.Records.Unstick() && svc.trouble.Due("records") {
+			svc.Log.Warn("large messages have held their memory for long, so one more is read beyond its share: check the disk and the replicas")
+		}
+	})
+	if svc.Memory.Limit == 0 {
+		return
 	}
+	svc.Recount()
+	var gauge memory.Gauge
+	env.GoEvery(g, "memory", countPeriod, func() {
+		svc.Recount()
+		if memory.Governed() {
+			svc.heap.Store(gauge.Measure(svc.buffers()))
+		}
+	})
+}
+
+const countPeriod = 500 * time.Millisecond
+
+// Recount counts the state again. If it takes too much, the statistics of idle groups go.
+func (svc *Service) Recount() {
+	svc.Memory.Recount(svc.count)
+	if !svc.Memory.Fits(memory.Rates) && svc.Stats.Shed() {
+		svc.Memory.Recount(svc.count)
+	}
+}
+
+// Count implements [feature.Feature].
+func (svc *Service) Count(b *memory.Bill) {
+	b.Add(memory.Idle, 1)
+	if o := svc.store.Options(); !o.IndexDisabled {
+		b.Add(memory.Buffer, 4*int(o.MaxHashSlots))
+	}
+	svc.Stats.Count(b)
 }
 
 // Close implements [feature.Feature].
@@ -68,10 +102,12 @@ func (svc *Service) uses(st *engine.Stats) []use {
 	m := svc.Memory
 	return []use{
 		{memory.Incoming, m.In.Used()},
+		{memory.Reads, m.ReadBuffers()},
 		{memory.Outgoing, m.Out.Used()},
 		{memory.Windows, m.Windows.Used()},
 		{memory.Unpacked, m.Unpacked.Used() + m.Encoded.Used()},
 		{memory.Storing, svc.storing()},
+		{memory.Records, m.Records.Used()},
 		{memory.Unwritten, st.PendingBytes},
 		{memory.Tail, max(st.TailCacheBytes-st.PendingBytes, 0)},
 		{memory.Entries, st.QueueCacheBytes},
@@ -90,8 +126,9 @@ func (svc *Service) buffers() (sum int64) {
 
 var (
 	descLimit = metrics.Desc("rmq_memory_limit_bytes", "The memory limit of the broker; 0: none.")
-	descUsed  = metrics.Desc("rmq_memory_used_bytes", "Memory in use, by share of the limit. The state is measured only under a limit.", "share")
+	descUsed  = metrics.Desc("rmq_memory_used_bytes", "Memory in use, by share of the limit. State and sockets are counted only under a limit.", "share")
 	descShare = metrics.Desc("rmq_memory_share_bytes", "The size of each share.", "share")
+	descHeap  = metrics.Desc("rmq_memory_measured_state_bytes", "The live heap and the stacks, less the other shares. It is measured only under a limit.")
 	descSpool = metrics.Desc("rmq_spool_bytes", "Requests and responses of slow clients that wait on the disk.")
 )
 
@@ -102,7 +139,8 @@ func (svc *Service) Collect(m metrics.Scrape) {
 	m.Gauge(descSpool, float64(b.In.Spool.Used()+b.Out.Spool.Used()))
 	all := svc.uses(new(svc.store.Stats()))
 	if b.Limit > 0 {
-		all = append(all, use{memory.State, b.State()})
+		all = append(all, use{memory.State, b.State().Sum()}, use{memory.Sockets, b.Unread()})
+		m.Gauge(descHeap, float64(svc.heap.Load()))
 	}
 	for _, u := range all {
 		m.Gauge(descUsed, float64(u.bytes), u.share.Name)
@@ -114,15 +152,18 @@ func (svc *Service) Collect(m metrics.Scrape) {
 func (svc *Service) Conditions() []health.Condition {
 	b := svc.Memory
 	state, share := b.State(), b.Limit.Of(memory.State)
+	taken := state.Lasting + state.Clients
 	var kind health.Kind
 	switch {
-	case b.Level() >= memory.Short:
+	case !b.Fits(memory.Topic):
 		kind = health.MemoryFull
-	case state >= share-share/4:
+	case taken >= share-share/4:
 		kind = health.MemoryLow
+	case svc.heap.Load() >= share+b.Limit.Of(memory.Garbage)/2 && b.Limit > 0:
+		kind, taken = health.MemoryLow, svc.heap.Load()
 	default:
 		return nil
 	}
 	return []health.Condition{kind.New("connections, topics, groups and pops take %d MiB, their share of the limit of %d MiB is %d",
-		state>>20, b.Limit>>20, share>>20)}
+		taken>>20, b.Limit>>20, share>>20)}
 }

@@ -172,7 +172,9 @@ func (svc *Service) consumerHeartbeat(ch ClientChannel, d *codec.ConsumerData, w
 	if svc.lead.Leads() {
 		ctx, cancel := metadata.CreateContext()
 		defer cancel()
+		aside := svc.mux.StepAside(rpc.FamilyHeartbeat)
 		_, err := svc.meta.Topics.CreateRetry(ctx, group.GroupName, group.RetryQueueNums, order, d.UnitMode)
+		aside.Return()
 		if err != nil {
 			svc.Log.Error("the retry topic of a consumer group cannot be saved, trying again",
 				"group", group.GroupName, "err", err)
@@ -204,6 +206,10 @@ func (svc *Service) unregisterClient(x *rpc.Exchange, h *codec.UnregisterClientH
 	}
 	if h.ConsumerGroup != "" {
 		svc.leaves(x, membership{group: h.ConsumerGroup})
+		// Only its own connection can speak for a client.
+		if ch := svc.Consumers.Member(h.ConsumerGroup, h.ClientID); ch != nil && ch.Conn == x.Conn && x.Req.GetString(codec.ExtRelease) != "" {
+			svc.OnGoodbye(x.Conn, h.ConsumerGroup, h.ClientID)
+		}
 		svc.Consumers.Unregister(x.Conn, h.ConsumerGroup, svc.Consumers.notifies(h.ConsumerGroup))
 	}
 	return nil

@@ -15,6 +15,7 @@ import (
 	"rmq/internal/broker/core/tables"
 	"rmq/internal/wire/acl"
 	"rmq/internal/wire/codec"
+	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
 )
 
@@ -37,6 +38,12 @@ type Service struct {
 	// OnResubscribed is called after a heartbeat has replaced a subscription. The feature that holds pulls sets it.
 	OnResubscribed func(group string, topic *protocol.TopicConfig)
 
+	// OnGoodbye is called for a consumer that gives up the messages which it has popped. Their feature sets it.
+	OnGoodbye func(c *remoting.Conn, group, client string)
+	// PopPlaces returns the number of queues that have the state of a pop consumer group. Their feature sets it.
+	PopPlaces func() int
+
+	admitting sync.Mutex
 	leavings  rpc.Slot[leavings]
 	Inherited int64 // the end of the log when this node began to lead
 
@@ -52,6 +59,8 @@ type Service struct {
 // New makes the feature and registers its tables.
 func New(e *env.Env, l *lead.Lead, store *msgstore.Store, mux *rpc.Mux, log *tables.Log, meta *metadata.Service) *Service {
 	svc := &Service{Env: e, lead: l, store: store, mux: mux, tables: log, meta: meta, began: make(chan struct{}, 1)}
+	svc.OnGoodbye = func(*remoting.Conn, string, string) {}
+	svc.PopPlaces = func() int { return 0 }
 	svc.leavings = rpc.NewSlot(mux, func(*rpc.Conn) *leavings { return &leavings{} })
 	svc.tables.Register(tables.Spec{
 		Name:  OffsetsName,

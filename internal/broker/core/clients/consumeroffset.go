@@ -40,27 +40,28 @@ type ConsumerOffsetManager struct {
 
 	Table   *shardmap.Map[GroupOffsets] // by topic@group
 	byTopic shardmap.TopicIndex[*GroupOffsets]
-	pending atomic.Int64           // resets that no pull has handed out
-	strays  atomic.Bool            // there may be offsets that the leader does not have
-	commits atomic.Int64           // commits since the start; every ConsumerOffsetStep of them raise the version
-	unlined atomic.Bool            // more than committed offsets has changed, so a delta is not enough
+	pending atomic.Int64 // resets that no pull has handed out
+	strays  atomic.Bool  // there may be offsets that the leader does not have
+	commits atomic.Int64 // commits since the start; every ConsumerOffsetStep of them raise the version
+	unlined atomic.Bool  // more than committed offsets has changed, so a delta is not enough
+	touched touchedOffsets
 	bounds  atomic.Pointer[bounds] // nil: the log has every message that consumers have received
 	mu      sync.Mutex             // guards version
 	version protocol.DataVersion
 	Saver   tables.Saver
 }
 
-// GroupOffsets are the offsets of one group in one topic. Slots are made as queues show up; the slice
-// is replaced when it grows.
+// GroupOffsets are the offsets of one group in one topic. Slots are made as queues show up.
 type GroupOffsets struct {
 	Topic  string
 	Group  string
-	queues atomic.Pointer[[]*queueOffset] // by queue id; nil for a queue without a slot
-	grow   sync.Mutex                     // serializes the replacements of queues
+	queues shardmap.Slots[queueOffset]
+	pops   atomic.Bool // the group has popped since the start; see places.go
 
 	since     atomic.Int64 // the store time at which the group began; 0: unknown
 	beginning sync.Mutex   // held while the starts are set
 	unlogged  atomic.Bool  // the log lacks since or a start
+	touched   atomic.Bool  // it is in the list of [touchedOffsets]
 }
 
 // queueOffset is a slot: the offsets of one group in one queue. A negative offset means none. Times are Unix
@@ -174,17 +175,29 @@ func (m *ConsumerOffsetManager) loadTable(table map[string]map[int32]int64, set 
 	}
 }
 
-// find returns the queue's slot, or nil if there is none.
-func (m *ConsumerOffsetManager) find(group, topic []byte, queueID int32) *queueOffset {
+// findGroup returns the offsets of a group in a topic, or nil.
+func (m *ConsumerOffsetManager) findGroup(group, topic []byte) *GroupOffsets {
 	var buf [512]byte
 	key := append(buf[:0], topic...)
 	key = append(key, names.TopicGroupSeparator...)
-	key = append(key, group...)
-	g, ok := m.Table.GetBytes(key)
-	if !ok {
-		return nil
+	g, _ := m.Table.GetBytes(append(key, group...))
+	return g
+}
+
+// find returns the queue's slot, or nil if there is none.
+func (m *ConsumerOffsetManager) find(group, topic []byte, queueID int32) *queueOffset {
+	if g := m.findGroup(group, topic); g != nil {
+		return g.at(queueID)
 	}
-	return g.at(queueID)
+	return nil
+}
+
+// groupOf is group without an allocation for offsets that exist.
+func (m *ConsumerOffsetManager) groupOf(group, topic []byte) *GroupOffsets {
+	if g := m.findGroup(group, topic); g != nil {
+		return g
+	}
+	return m.group(string(group), string(topic))
 }
 
 // group returns the offsets of a group in a topic, and creates them if they are missing.
@@ -196,39 +209,15 @@ func (m *ConsumerOffsetManager) group(group, topic string) *GroupOffsets {
 
 // at returns the slot of a queue, or nil if there is none.
 func (g *GroupOffsets) at(id int32) *queueOffset {
-	qs := g.queues.Load()
-	if qs == nil || id < 0 || int(id) >= len(*qs) {
-		return nil
-	}
-	return (*qs)[id]
+	return g.queues.At(id)
 }
 
 // queue is like at, but creates a missing slot. It returns nil for an id that no queue can have.
 func (g *GroupOffsets) queue(id int32) *queueOffset {
-	if q := g.at(id); q != nil {
-		return q
-	}
 	if id < 0 || id >= names.MaxQueueID {
 		return nil
 	}
-
-	g.grow.Lock()
-	defer g.grow.Unlock()
-	if q := g.at(id); q != nil {
-		return q
-	}
-
-	// Readers take no lock, so the slice is copied rather than changed.
-	var now []*queueOffset
-	if qs := g.queues.Load(); qs != nil {
-		now = *qs
-	}
-	next := make([]*queueOffset, max(len(now), int(id)+1))
-	copy(next, now)
-	q := newQueueOffset()
-	next[id] = q
-	g.queues.Store(&next)
-	return q
+	return g.queues.Make(id, newQueueOffset)
 }
 
 func newQueueOffset() *queueOffset {
@@ -243,10 +232,7 @@ func newQueueOffset() *queueOffset {
 
 // slot is like find, but creates a missing slot. It returns nil for an id that no queue can have.
 func (m *ConsumerOffsetManager) slot(group, topic []byte, queueID int32) *queueOffset {
-	if q := m.find(group, topic, queueID); q != nil {
-		return q
-	}
-	return m.group(string(group), string(topic)).queue(queueID)
+	return m.groupOf(group, topic).queue(queueID)
 }
 
 // Query returns the offset from which a group must go on: that of a pending reset, else the committed one. It returns
@@ -269,7 +255,8 @@ func (m *ConsumerOffsetManager) Query(group, topic []byte, queueID int32) (int64
 // the queue's bound. A node that does not lead keeps the offset only if it is larger than the stored one, and sends it
 // to the leader, which takes the maximum.
 func (m *ConsumerOffsetManager) Commit(group, topic []byte, queueID int32, offset int64) bool {
-	q := m.slot(group, topic, queueID)
+	g := m.groupOf(group, topic)
+	q := g.queue(queueID)
 	if q == nil || offset < 0 {
 		return true
 	}
@@ -295,6 +282,7 @@ func (m *ConsumerOffsetManager) Commit(group, topic []byte, queueID int32, offse
 	q.mu.Unlock()
 
 	if changed {
+		m.touched.add(g)
 		m.Saver.Changed()
 	}
 	commits := m.commits.Add(1)
@@ -451,14 +439,7 @@ func (g *GroupOffsets) collect(of func(q *queueOffset) int64) (out map[int32]int
 
 // each calls f(id, of(q)) for every queue, except where of(q) is negative.
 func (g *GroupOffsets) each(of func(q *queueOffset) int64, f func(id int, offset int64)) {
-	qs := g.queues.Load()
-	if qs == nil {
-		return
-	}
-	for id, q := range *qs {
-		if q == nil {
-			continue
-		}
+	for id, q := range g.queues.All() {
 		q.mu.Lock()
 		offset := of(q)
 		q.mu.Unlock()
@@ -575,7 +556,12 @@ func (m *ConsumerOffsetManager) delta() []byte {
 		q.logged = q.committed
 		return q.committed
 	}
-	return m.encodeOf(unlogged, false, func(g *GroupOffsets) bool { return g.unlogged.Swap(false) })
+	touched, known := m.touched.take()
+	touched = slices.DeleteFunc(touched, func(g *GroupOffsets) bool { return m.of(g.Group, g.Topic) != g })
+	if !known {
+		touched = m.all()
+	}
+	return m.encodeOf(touched, unlogged, false, func(g *GroupOffsets) bool { return g.unlogged.Swap(false) })
 }
 
 // write is like encode, and also marks the offsets as written to the log.
@@ -584,7 +570,7 @@ func (m *ConsumerOffsetManager) write() []byte {
 		q.logged = q.committed
 		return q.committed
 	}
-	return m.encodeOf(markLogged, true, func(g *GroupOffsets) bool {
+	return m.encodeOf(m.all(), markLogged, true, func(g *GroupOffsets) bool {
 		g.unlogged.Store(false)
 		return true
 	})
@@ -592,26 +578,30 @@ func (m *ConsumerOffsetManager) write() []byte {
 
 // Encode writes the whole table, one group and topic a line.
 func (m *ConsumerOffsetManager) Encode() []byte {
-	return m.encodeOf(func(q *queueOffset) int64 {
+	return m.encodeOf(m.all(), func(q *queueOffset) int64 {
 		return q.committed
 	}, true, func(*GroupOffsets) bool { return true })
 }
 
 // encodeLogged encodes the table as the log has it. A later commit may refer to messages that a power cut would lose.
 func (m *ConsumerOffsetManager) encodeLogged() []byte {
-	return m.encodeOf(func(q *queueOffset) int64 {
+	return m.encodeOf(m.all(), func(q *queueOffset) int64 {
 		return q.logged
 	}, true, func(g *GroupOffsets) bool { return !g.unlogged.Load() })
 }
 
-// encodeOf encodes offset(q) of every slot, except where it is negative. If whole is set, the lines are sorted and the
-// pending resets are included. withStarts selects the groups whose starts are.
-func (m *ConsumerOffsetManager) encodeOf(offset func(q *queueOffset) int64, whole bool, withStarts func(*GroupOffsets) bool) []byte {
-	var all []*GroupOffsets
+// all lists the offsets of every group in every topic.
+func (m *ConsumerOffsetManager) all() (all []*GroupOffsets) {
 	m.Table.Each(func(_ string, g *GroupOffsets) bool {
 		all = append(all, g)
 		return true
 	})
+	return all
+}
+
+// encodeOf encodes offset(q) of every slot in all, except where it is negative. If whole is set, the lines are sorted and the
+// pending resets are included. withStarts selects the groups whose starts are.
+func (m *ConsumerOffsetManager) encodeOf(all []*GroupOffsets, offset func(q *queueOffset) int64, whole bool, withStarts func(*GroupOffsets) bool) []byte {
 	if whole {
 		slices.SortFunc(all, func(a, b *GroupOffsets) int {
 			return cmp.Or(

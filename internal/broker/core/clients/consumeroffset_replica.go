@@ -35,18 +35,11 @@ func (m *ConsumerOffsetManager) adopt(doc []byte) error {
 
 	// Drop the offsets that the leader lacks. A commit that this node took as a follower stays until the leader has it.
 	m.Table.Each(func(key string, g *GroupOffsets) bool {
-		qs := g.queues.Load()
-		if qs == nil {
-			return true
-		}
 		since := f.Since[key]
 		g.since.Store(since)
 		offsets := f.OffsetTable[key]
 		resets := f.Resets[key]
-		for id, q := range *qs {
-			if q == nil {
-				continue
-			}
+		for id, q := range g.queues.All() {
 			_, committed := offsets[int32(id)]
 			_, reset := resets[int32(id)]
 
@@ -221,6 +214,7 @@ func (m *ConsumerOffsetManager) Merge(offsets []LocalOffset) (taken int) {
 		q.mu.Unlock()
 	}
 	if taken > 0 {
+		m.touched.anywhere.Store(true)
 		m.bump()
 	}
 	return taken
@@ -228,15 +222,9 @@ func (m *ConsumerOffsetManager) Merge(offsets []LocalOffset) (taken int) {
 
 // eachQueue calls f with every slot, under its lock.
 func (m *ConsumerOffsetManager) eachQueue(f func(g *GroupOffsets, id int32, q *queueOffset)) {
+	defer m.touched.anywhere.Store(true)
 	m.Table.Each(func(_ string, g *GroupOffsets) bool {
-		qs := g.queues.Load()
-		if qs == nil {
-			return true
-		}
-		for id, q := range *qs {
-			if q == nil {
-				continue
-			}
+		for id, q := range g.queues.All() {
 			q.mu.Lock()
 			f(g, int32(id), q)
 			q.mu.Unlock()

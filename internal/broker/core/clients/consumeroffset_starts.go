@@ -10,11 +10,7 @@ import (
 
 // of returns the offsets of a group in a topic, or nil.
 func (m *ConsumerOffsetManager) of(group, topic string) *GroupOffsets {
-	var buf [512]byte
-	key := append(buf[:0], topic...)
-	key = append(key, names.TopicGroupSeparator...)
-	g, _ := m.Table.GetBytes(append(key, group...))
-	return g
+	return m.findGroup([]byte(group), []byte(topic))
 }
 
 // Begun reports whether a group has begun in a topic.
@@ -28,15 +24,15 @@ func (g *GroupOffsets) Begun() bool {
 	if g.since.Load() != 0 {
 		return true
 	}
-	qs := g.queues.Load()
-	return qs != nil && slices.ContainsFunc(*qs, func(q *queueOffset) bool {
-		if q == nil {
-			return false
-		}
+	for _, q := range g.queues.All() {
 		q.mu.Lock()
-		defer q.mu.Unlock()
-		return q.committed >= 0
-	})
+		committed := q.committed >= 0
+		q.mu.Unlock()
+		if committed {
+			return true
+		}
+	}
+	return false
 }
 
 // begin sets the starts of a group by queue id, and reports true, unless it has begun.
@@ -47,32 +43,18 @@ func (m *ConsumerOffsetManager) begin(group, topic string, since int64, starts [
 	if g.Begun() {
 		return false
 	}
-	for id, q := range g.slots(len(starts)) {
+	g.queues.Grow(len(starts))
+	for id := range starts {
+		q := g.queues.Make(int32(id), newQueueOffset)
 		q.mu.Lock()
 		q.first = starts[id]
 		q.mu.Unlock()
 	}
 	g.since.Store(since) // last, so that a group that has begun has all its starts
 	g.unlogged.Store(true)
+	m.touched.add(g)
 	m.Saver.Changed()
 	return true
-}
-
-// slots returns the slots of the first n queues. It creates the missing ones with one copy of the slice.
-func (g *GroupOffsets) slots(n int) []*queueOffset {
-	g.grow.Lock()
-	defer g.grow.Unlock()
-	next := make([]*queueOffset, n)
-	if qs := g.queues.Load(); qs != nil {
-		next = slices.Concat(*qs, next[min(n, len(*qs)):])
-	}
-	for id := range n {
-		if next[id] == nil {
-			next[id] = newQueueOffset()
-		}
-	}
-	g.queues.Store(&next)
-	return next[:n]
 }
 
 // start returns the start of a group in a queue, below 0 if it has none, and whether the group has begun.
@@ -105,6 +87,7 @@ func (m *ConsumerOffsetManager) lowerStart(group, topic string, queueID int32, o
 	}
 	q.first = offset
 	g.unlogged.Store(true)
+	m.touched.add(g)
 	m.Saver.Changed()
 	return true
 }

@@ -45,8 +45,8 @@ func (svc *Service) groupAge(x *rpc.Exchange, h *groupAgeHeader) error {
 	return x.Ext(groupAgeResponse{age})
 }
 
-// begunElsewhere returns the store time at which a group began in a topic at another broker, or 0.
-func (svc *Service) begunElsewhere(group, topic string) (since int64) {
+// begunElsewhere returns the store time at which a group began in a topic at another broker, or 0. A job of the family f calls it.
+func (svc *Service) begunElsewhere(f rpc.Family, group, topic string) (since int64) {
 	skipsNothing := svc.store.Start() == 0 && !svc.store.FarBack(0) // see BeginsAtZero
 	isOwn := names.IsSystemGroup(group) || topic == message.RetryPrefix+group
 	if skipsNothing || isOwn || !svc.lead.Leads() || svc.meta.Groups.Get(group) == nil || svc.meta.Topics.Get(topic) == nil {
@@ -62,6 +62,7 @@ func (svc *Service) begunElsewhere(group, topic string) (since int64) {
 		}
 		return since
 	}))
+	defer svc.mux.StepAside(f).Return()
 	return lookup.(func() int64)()
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/base/memory"
 	"rmq/internal/base/vfs"
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/broker/brokertest"
@@ -31,7 +32,7 @@ func testManagers(t testing.TB, fsys vfs.FS, conf string) (*testedManagers, *bro
 	o := metadata.Alone(brokertest.Settings(t, conf), tables.NewFileMetaLog(fsys, "/store/config", nil), clock.Now)
 	meta := &metadata.Service{}
 	require.NoError(t, meta.LoadManagers(o))
-	m := &testedManagers{&Service{Env: &env.Env{Stats: stats.New(clock.Now)}, meta: meta}, meta.Topics, meta.Groups}
+	m := &testedManagers{&Service{Env: &env.Env{Stats: stats.New(clock.Now, memory.NewBudget(0, nil, nil))}, meta: meta}, meta.Topics, meta.Groups}
 	require.NoError(t, m.loadManagers(o))
 	return m, clock
 }

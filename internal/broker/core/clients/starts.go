@@ -8,6 +8,7 @@ import (
 	"rmq/engine"
 	"rmq/internal/base/run"
 	"rmq/internal/broker/core/names"
+	"rmq/internal/broker/core/rpc"
 	"rmq/internal/wire/codec"
 	"rmq/message"
 )
@@ -55,7 +56,7 @@ func (svc *Service) Begin(group, topic string) {
 // BeginPops is Begin for a group that pops, which has not requested an offset before. It reports whether the group has begun
 // just now.
 func (svc *Service) BeginPops(group, topic string, choice Choice) bool {
-	return !svc.Offsets.Begun(group, topic) && svc.begin(group, topic, choice, svc.begunElsewhere(group, topic))
+	return !svc.Offsets.Begun(group, topic) && svc.begin(group, topic, choice, svc.begunElsewhere(rpc.FamilyPull, group, topic))
 }
 
 // begin fixes the starts, and reports whether it has. since is the store time at which the group began at another broker, or 0.
@@ -119,7 +120,7 @@ func (svc *Service) StartOf(group, topic string, queueID int32) (offset int64, o
 func (svc *Service) StartFor(group, topic string, queueID int32) (offset int64, ok bool) {
 	choice := svc.choiceOf(group)
 	if !svc.Offsets.Begun(group, topic) {
-		if since := svc.begunElsewhere(group, topic); since != 0 {
+		if since := svc.begunElsewhere(rpc.FamilyConsumer, group, topic); since != 0 {
 			svc.begin(group, topic, choice, since)
 		}
 	}

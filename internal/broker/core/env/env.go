@@ -108,7 +108,7 @@ const LeaderDial = 500 * time.Millisecond
 func (e *Env) Begin(ctx context.Context) (err error) {
 	ctx = context.WithoutCancel(ctx)
 	e.Tasks = run.New(ctx, "broker")
-	e.Stats = stats.New(e.Clock)
+	e.Stats = stats.New(e.Clock, e.Memory)
 
 	o := remoting.ClientOptions{
 		Name:        "broker-peers",

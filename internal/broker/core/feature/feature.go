@@ -4,6 +4,7 @@ package feature
 import (
 	"time"
 
+	"rmq/internal/base/memory"
 	"rmq/internal/base/run"
 	"rmq/internal/broker/core/lead"
 	"rmq/internal/broker/core/metrics"
@@ -39,6 +40,8 @@ type Feature interface {
 	Sweep(now time.Time)
 	// Disconnect is called when a connection has ended.
 	Disconnect(c *rpc.Conn)
+	// Count adds the lasting state and the statistics of the feature to a bill. It is called twice a second under a memory limit.
+	Count(b *memory.Bill)
 	// Collect emits the metrics of the feature.
 	Collect(m metrics.Scrape)
 	// Describe adds the keys of the feature to the broker's runtime information.
@@ -81,6 +84,9 @@ func (Base) Sweep(time.Time) {}
 
 // Disconnect implements [Feature].
 func (Base) Disconnect(*rpc.Conn) {}
+
+// Count implements [Feature].
+func (Base) Count(*memory.Bill) {}
 
 // Collect implements [Feature].
 func (Base) Collect(metrics.Scrape) {}

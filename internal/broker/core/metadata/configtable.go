@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"cmp"
 	"log/slog"
 	"maps"
 	"sync"
@@ -45,17 +46,43 @@ type configRow[C any] struct {
 // TopicRow is a topic in its table.
 type TopicRow = configRow[protocol.TopicConfig]
 
-// roomFor returns an error if a configuration is new, and memory is short. kind is for its text.
+// roomFor charges what configurations add to the table, or returns an error if that does not fit. kind is for its text.
 func (t *configTable[C]) roomFor(kind string, configs ...*C) error {
-	if t.memory == nil {
+	if t.memory == nil || t.memory.Limit == 0 {
 		return nil
 	}
+	var more int64
+	var what string
 	for _, c := range configs {
-		if name := *t.nameOf(c); t.Get(name) == nil {
-			return t.memory.Lacks(memory.Short, "the new "+kind+" "+name)
+		name := *t.nameOf(c)
+		if old := t.Get(name); old == nil {
+			more += t.price(c)
+			what = cmp.Or(what, "the new "+kind+" "+name)
+		} else if grown := t.price(c) - t.price(old); grown > 0 {
+			more += grown
+			what = cmp.Or(what, "more queues of the "+kind+" "+name)
 		}
 	}
-	return nil
+	if more == 0 {
+		return nil
+	}
+	return t.memory.Admit(memory.Buffer, more, what)
+}
+
+// price returns the memory of a configuration. A send is never rejected for the queue that it uses first, so all count.
+func (t *configTable[C]) price(c *C) int64 {
+	if topic, ok := any(c).(*protocol.TopicConfig); ok {
+		return memory.Topic.Bytes + int64(max(topic.ReadQueueNums, topic.WriteQueueNums))*memory.Queue.Bytes
+	}
+	return memory.Group.Bytes
+}
+
+// count adds the table to a bill.
+func (t *configTable[C]) count(b *memory.Bill) {
+	t.rows.Each(func(_ string, r *configRow[C]) bool {
+		b.Lasting += t.price(&r.Config)
+		return true
+	})
 }
 
 // begin initializes an empty table that is saved in a file of the MetaLog.
@@ -169,8 +196,6 @@ func (t *configTable[C]) changeAll(configs []*C) (changed []*C) {
 	t.Mu.Lock()
 	defer t.Mu.Unlock()
 
-	// Sorting the table once costs as much as this many insertions.
-	const few = 64
 	rows := map[string]*configRow[C]{}
 	for _, c := range configs {
 		r := t.row(c)
@@ -178,10 +203,6 @@ func (t *configTable[C]) changeAll(configs []*C) (changed []*C) {
 			continue
 		}
 		changed = append(changed, c)
-		if len(configs) <= few {
-			t.apply(c)
-			continue
-		}
 		rows[r.Name] = r
 		t.next()
 		t.Saver.ChangedEntry(t.version, t.part, r.Name, r.text)

@@ -1,7 +1,6 @@
 package metadata
 
 import (
-	"context"
 	"fmt"
 
 	"rmq/internal/broker/core/reject"
@@ -11,7 +10,7 @@ import (
 // StoreDeadLetter copies a message to the dead letters of a consumer group, and waits until that is safe. times is the number
 // of its failed deliveries.
 func (svc *Service) StoreDeadLetter(group string, m *message.Record, times int32) error {
-	topic, err := svc.Topics.CreateDLQ(context.WithoutCancel(svc.Tasks.Context()), group)
+	topic, err := svc.Topics.CreateDLQ(group)
 	if err != nil {
 		return fmt.Errorf("the dead-letter topic could not be created: %w", err)
 	}

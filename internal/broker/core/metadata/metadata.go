@@ -43,9 +43,9 @@ type Service struct {
 	Deletions *deletions
 
 	// Set by the features above this one, when they are made.
-	OnAdopted func()                     // another node has changed topics
-	OnEmptied func(topics []string)      // the queues of deleted topics have lost their messages
-	OnGone    func(gone map[string]bool) // a crash has interrupted the deletion of topics
+	OnAdopted func(added []*protocol.TopicConfig) // another node has changed topics
+	OnEmptied func(topics []string)               // the queues of deleted topics have lost their messages
+	OnGone    func(gone map[string]bool)          // a crash has interrupted the deletion of topics
 
 	Wiped atomic.Bool // wipeWritePerm applies, until this process ends or another node leads
 }
@@ -93,14 +93,16 @@ func New(e *env.Env, l *lead.Lead, store *msgstore.Store, log *tables.Log) *Serv
 	return svc
 }
 
-func (svc *Service) applyTopics(text []byte, whole bool) error {
-	take := svc.Topics.mergeChange
+func (svc *Service) applyTopics(text []byte, whole bool) (err error) {
+	var changed bool
+	var added []*protocol.TopicConfig
 	if whole {
-		take = svc.Topics.Adopt
+		changed, err = svc.Topics.Adopt(text)
+	} else {
+		changed, added, err = svc.Topics.mergeChange(text)
 	}
-	changed, err := take(text)
 	if changed {
-		svc.OnAdopted()
+		svc.OnAdopted(added)
 	}
 	return err
 }
@@ -176,31 +178,41 @@ func (o *ManagerOptions) Conf() *conf.Config {
 	return o.Settings.Load().Get()
 }
 
-// Lookup reads the message at a position that a client has given. It hides the broker's tables, expired messages
-// and those of deleted topics from clients.
-func (svc *Service) Lookup(pos int64) (*engine.ReadResult, error) {
-	r, err := svc.store.Backend.Lookup(pos)
-	if err != nil {
-		return r, err
-	}
+// Count implements [feature.Feature].
+func (svc *Service) Count(b *memory.Bill) {
+	svc.Topics.count(b)
+	svc.Groups.count(b)
+}
 
-	r.Each(func(rec []byte) {
-		var m message.Record
-		switch {
-		case message.ParseRecord(rec, &m) != nil:
-		case string(m.Topic) == tablelog.Topic:
-			err = engine.ErrNotFound
-		case svc.Deletions.Covers(&m):
-			err = ErrDeleted
-		case svc.Expired(&m):
-			err = fmt.Errorf("the message is older than the reserve.time of its topic: %w", engine.ErrNotFound)
-		}
-	})
-	if err != nil {
-		r.Release()
-		return &engine.ReadResult{}, err
+// Lookup calls f with the message at a position that a client has given. It hides the broker's tables, expired messages
+// and those of deleted topics from clients. The record has memory from a quota, so f must not read the log.
+func (svc *Service) Lookup(pos int64, f func(m *message.Record) error) error {
+	r, err := svc.store.Backend.Lookup(pos)
+	defer r.Release()
+	var m message.Record
+	if err == nil {
+		err = msgstore.Parse(r, &m)
 	}
-	return r, nil
+	switch {
+	case err != nil:
+		return err
+	case string(m.Topic) == tablelog.Topic:
+		return engine.ErrNotFound
+	case svc.Deletions.Covers(&m):
+		return ErrDeleted
+	case svc.Expired(&m):
+		return fmt.Errorf("the message is older than the reserve.time of its topic: %w", engine.ErrNotFound)
+	}
+	return f(&m)
+}
+
+// Head is Lookup for the message without its body.
+func (svc *Service) Head(pos int64) (head *message.Record, err error) {
+	err = svc.Lookup(pos, func(m *message.Record) error {
+		head = msgstore.Head(m)
+		return nil
+	})
+	return head, err
 }
 
 // ErrDeleted is the result of a lookup of a message whose topic was deleted.
@@ -247,9 +259,9 @@ func CreateContext() (context.Context, context.CancelFunc) {
 }
 
 // ApplyOrder applies the order configuration of a name server.
-func (svc *Service) ApplyOrder(ctx context.Context, table map[string]string) {
+func (svc *Service) ApplyOrder(table map[string]string) {
 	if svc.lead.Leads() {
-		svc.Topics.ApplyOrder(ctx, table)
+		svc.Topics.ApplyOrder(table)
 	}
 }
 

@@ -68,24 +68,15 @@ func (svc *Service) CheckAt(who acl.Caller, pos int64, oneOf acl.Actions) error 
 		cancel()
 	}
 
-	r, err := svc.Lookup(pos)
-	defer r.Release()
+	m, err := svc.Head(pos)
 	if errors.Is(err, ErrDeleted) {
 		return nil // no request can read or store it
 	}
 	if err != nil {
 		return NoMessageAt(pos, err)
 	}
-
-	var no *acl.Refusal
-	r.Each(func(rec []byte) {
-		var m message.Record
-		if err = message.ParseRecord(rec, &m); err == nil {
-			no = svc.CheckMessage(who, &m, oneOf)
-		}
-	})
-	if no != nil {
+	if no := svc.CheckMessage(who, m, oneOf); no != nil {
 		return Denied(no)
 	}
-	return err
+	return nil
 }

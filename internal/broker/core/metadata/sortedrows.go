@@ -38,6 +38,14 @@ func (s sortedRows) with(r *rowText) sortedRows {
 
 // withAll is with for many rows, and sorts once.
 func (s sortedRows) withAll(rows map[string]*rowText) sortedRows {
+	// Sorting the table once costs as much as this many insertions.
+	const few = 64
+	if len(rows) <= few {
+		for _, r := range rows {
+			s = s.with(r)
+		}
+		return s
+	}
 	s = s.withoutFunc(func(r *rowText) bool { return rows[r.Name] != nil })
 	s = slices.AppendSeq(s, maps.Values(rows))
 	slices.SortFunc(s, func(a, b *rowText) int { return strings.Compare(a.Name, b.Name) })

@@ -91,16 +91,19 @@ func (m *TopicConfigManager) Adopt(doc []byte) (changed bool, err error) {
 
 // mergeChange applies the topics that the leader has changed since the last document, and reports whether any differs
 // from the one here.
-func (m *TopicConfigManager) mergeChange(doc []byte) (changed bool, err error) {
+func (m *TopicConfigManager) mergeChange(doc []byte) (changed bool, added []*protocol.TopicConfig, err error) {
 	var f TopicsFile
 	if err := codec.DecodeBody(doc, &f); err != nil {
-		return false, err
+		return false, nil, err
 	}
 	m.Saver.Adopt(&m.Mu, func() {
 		changed = m.PutAll(f.TopicConfigTable)
 		m.version = f.DataVersion
 	})
-	return changed, nil
+	if added = slices.Collect(maps.Values(f.TopicConfigTable)); slices.Contains(added, nil) {
+		added = nil // only a whole table shows a removal
+	}
+	return changed, added, nil
 }
 
 // addSystemTopics gives the broker its own topics, with the queues that they have in Apache. A topic
@@ -397,10 +400,17 @@ func (m *TopicConfigManager) CreateRetry(
 	return m.CreateInternal(ctx, message.RetryPrefix+group, queues, perm, order, flag)
 }
 
-// CreateDLQ creates the dead-letter topic of a group.
-func (m *TopicConfigManager) CreateDLQ(ctx context.Context, group string) (*protocol.TopicConfig, error) {
+// NoWait returns a context with which a change is registered at the name servers without its caller waiting for that.
+func NoWait() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}
+
+// CreateDLQ creates the dead-letter topic of a group. No consumer needs its route now.
+func (m *TopicConfigManager) CreateDLQ(group string) (*protocol.TopicConfig, error) {
 	const perm = protocol.PermRead | protocol.PermWrite
-	return m.CreateInternal(ctx, message.DLQPrefix+group, 1, perm, false, 0)
+	return m.CreateInternal(NoWait(), message.DLQPrefix+group, 1, perm, false, 0)
 }
 
 // Put adds or replaces topics, which must not be changed afterwards. It skips topics that equal the existing ones.
@@ -423,7 +433,7 @@ func (m *TopicConfigManager) Put(ctx context.Context, configs ...*protocol.Topic
 
 // ApplyOrder makes the topics in a name server's order configuration ordered. The others stay as they are, because name
 // servers may differ, and a topic may have been made ordered here.
-func (m *TopicConfigManager) ApplyOrder(ctx context.Context, table map[string]string) {
+func (m *TopicConfigManager) ApplyOrder(table map[string]string) {
 	var changed []*protocol.TopicConfig
 	for _, topic := range slices.Sorted(maps.Keys(table)) {
 		if c := m.Get(topic); c != nil && !c.Order {
@@ -433,10 +443,7 @@ func (m *TopicConfigManager) ApplyOrder(ctx context.Context, table map[string]st
 		}
 	}
 
-	// The registrar is the caller. With a cancelled context, Put does not wait for it to register the change.
-	ctx, cancel := context.WithCancel(ctx)
-	cancel()
-	if err := m.Put(ctx, changed...); err != nil {
+	if err := m.Put(NoWait(), changed...); err != nil { // the registrar is the caller
 		m.log.Error("the order configuration of topics cannot be saved, trying again", "err", err)
 	}
 }

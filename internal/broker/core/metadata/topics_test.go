@@ -179,7 +179,7 @@ func TestInternalTopics(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, c.Order)
 	require.EqualValues(t, 3, c.ReadQueueNums, "queues stay")
-	c, err = m.Topics.CreateDLQ(t.Context(), "g")
+	c, err = m.Topics.CreateDLQ("g")
 	require.NoError(t, err)
 	require.Equal(t, []any{"%DLQ%g", int32(1), int32(6)}, []any{c.TopicName, c.WriteQueueNums, c.Perm})
 }

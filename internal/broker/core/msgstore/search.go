@@ -132,32 +132,49 @@ func (s *Store) FarBack(pos int64) bool {
 	return behind > cached
 }
 
-// RecordAt reads one message, nil if it is proven gone.
-func (s *Store) RecordAt(topic string, id int32, offset int64) ([]byte, error) {
+// RecordAt calls f with one message, unless that is proven gone. The record has memory from a quota, so f must not read the log.
+func (s *Store) RecordAt(topic string, id int32, offset int64, f func(m *message.Record) error) (found bool, err error) {
 	var r engine.ReadResult
 	defer r.Release()
-	err := s.Read(&r, &engine.ReadQuery{
-		Topic:    topic,
-		QueueID:  id,
-		Offset:   offset,
-		MaxCount: 1,
-		MaxBytes: 4 << 20,
-	})
+	err = s.Read(&r, &engine.ReadQuery{Topic: topic, QueueID: id, Offset: offset, MaxCount: 1, MaxBytes: 4 << 20})
 	if r.Count() == 0 {
 		inQueue := offset >= r.MinOffset && offset < r.MaxOffset
 		if err == nil && inQueue && r.NextOffset <= offset {
 			err = fmt.Errorf("message %d of %s/%d cannot be read: %s", offset, topic, id, r.Status)
 		}
-		return nil, err
+		return false, err
 	}
 
-	var rec []byte
-	r.Each(func(one []byte) {
-		rec = slices.Clone(one)
-	})
 	var m message.Record
-	if message.ParseRecord(rec, &m) != nil || m.QueueOffset != offset { // the message is gone, and the read has returned a later one
-		return nil, nil
+	if Parse(&r, &m) != nil || m.QueueOffset != offset { // the message is gone, and the read has returned a later one
+		return false, nil
 	}
-	return rec, nil
+	return true, f(&m)
+}
+
+// HeadAt returns one message without its body, nil if it is proven gone.
+func (s *Store) HeadAt(topic string, id int32, offset int64) (head *message.Record, err error) {
+	_, err = s.RecordAt(topic, id, offset, func(m *message.Record) error {
+		head = Head(m)
+		return nil
+	})
+	return head, err
+}
+
+// Head returns a copy of a record without its body. It stays valid when the read is released.
+func Head(m *message.Record) *message.Record {
+	return &message.Record{
+		Size: m.Size, Magic: m.Magic, QueueID: m.QueueID, Flag: m.Flag, SysFlag: m.SysFlag,
+		QueueOffset: m.QueueOffset, PhysicalOffset: m.PhysicalOffset, PreparedTransactionOffset: m.PreparedTransactionOffset,
+		BornTimestamp: m.BornTimestamp, StoreTimestamp: m.StoreTimestamp, ReconsumeTimes: m.ReconsumeTimes,
+		BornHost: slices.Clone(m.BornHost), StoreHost: slices.Clone(m.StoreHost),
+		Topic: slices.Clone(m.Topic), Properties: slices.Clone(m.Properties),
+	}
+}
+
+// Parse parses the only record of a result.
+func Parse(r *engine.ReadResult, m *message.Record) error {
+	err := engine.ErrNotFound
+	r.Each(func(rec []byte) { err = message.ParseRecord(rec, m) })
+	return err
 }

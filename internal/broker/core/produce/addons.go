@@ -1,7 +1,11 @@
 package produce
 
 import (
+	"context"
+	"time"
+
 	"rmq/engine"
+	"rmq/internal/base/run"
 	"rmq/internal/broker/core/msgstore"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
@@ -57,8 +61,13 @@ func (svc *Service) Gather(c *remoting.Conn, req *codec.Command, o Outcome, enco
 	return op != nil, err
 }
 
-// Submit is Gather for a worker.
-func (svc *Service) Submit(c *remoting.Conn, req *codec.Command, o Outcome, encode Encoder) (responds bool, err error) {
+// Full reports whether the sends that wait to be stored have used up their share of memory.
+func (svc *Service) Full() bool { return svc.SendBytes.Load() >= svc.MaxSendBytes }
+
+// Submit is Gather for a worker. A client does not repeat an outcome, so it waits for room as long as ctx allows.
+func (svc *Service) Submit(ctx context.Context, c *remoting.Conn, req *codec.Command, o Outcome, encode Encoder) (responds bool, err error) {
+	for svc.Full() && run.Sleep(ctx, 5*time.Millisecond, nil) {
+	}
 	op, err := svc.Conns.Of(rpc.StateOf(c)).outcomeOp(req, o, encode)
 	if op != nil {
 		op.cs.submitAlone(op)

@@ -88,15 +88,14 @@ func (svc *Service) checkTopicsOf(who acl.Caller, group string) *reject.Error {
 	if high <= low {
 		return nil
 	}
-	rec, err := svc.store.RecordAt(retries, 0, high-1)
+	m, err := svc.store.HeadAt(retries, 0, high-1)
 	if err != nil {
 		return reject.Of(err)
 	}
-	var m message.Record
-	if parsed := message.ParseRecord(rec, &m) == nil; !parsed {
+	if m == nil {
 		return nil // retention has just removed it
 	}
-	return metadata.Denied(svc.meta.CheckMessage(who, &m, acl.Sub))
+	return metadata.Denied(svc.meta.CheckMessage(who, m, acl.Sub))
 }
 
 // checkTaken rejects a retry that none of the members of a group may consume. It would only become one of their dead letters.
@@ -122,17 +121,9 @@ func (svc *Service) checkSendBack(who acl.Caller, group string, pos int64) *reje
 	}
 
 	// Members need no right to the place from which the message comes, such as their dead letters.
-	var own []byte
-	r, _ := svc.meta.Lookup(pos) // takeBack handles a message that is gone
-	defer r.Release()
-	r.Each(func(rec []byte) {
-		var m message.Record
-		if message.ParseRecord(rec, &m) == nil {
-			own = svc.meta.RetryDraft(&m).Properties.Get(names.PropRetryTopic)
-		}
-	})
-	if own == nil {
+	m, _ := svc.meta.Head(pos) // takeBack handles a message that is gone
+	if m == nil {
 		return nil
 	}
-	return svc.checkTaken(group, own)
+	return svc.checkTaken(group, svc.meta.RetryDraft(m).Properties.Get(names.PropRetryTopic))
 }

@@ -1,7 +1,6 @@
 package produce
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -76,8 +75,11 @@ func (svc *Service) takeBack(req *codec.Command, h *SendBackHeader) *reject.Erro
 		return nil // the group wants no retries
 	}
 
-	ctx := context.WithoutCancel(svc.Tasks.Context())
-	topic, err := svc.meta.Topics.CreateRetry(ctx, h.Group, group.RetryQueueNums, false, h.UnitMode)
+	// The rest waits for the log and for memory. Until it has that, it holds no body.
+	if !svc.store.ColdAt(h.Offset) {
+		defer svc.mux.StepAside(rpc.FamilySend).Return()
+	}
+	topic, err := svc.meta.Topics.CreateRetry(metadata.NoWait(), h.Group, group.RetryQueueNums, false, h.UnitMode)
 	if err != nil {
 		return reject.New(protocol.ResponseSystemError, "the retry topic could not be created: "+err.Error())
 	}
@@ -86,27 +88,11 @@ func (svc *Service) takeBack(req *codec.Command, h *SendBackHeader) *reject.Erro
 			fmt.Sprintf("the topic[%s] sending message is forbidden", topic.TopicName))
 	}
 
-	// The draft points into r, so r is released only after the message is stored.
-	r, err := svc.meta.Lookup(h.Offset)
-	defer r.Release()
-	if errors.Is(err, metadata.ErrDeleted) {
-		return nil // after an error the client would send the message to the retry topic itself
-	}
+	head, err := svc.meta.Head(h.Offset)
 	if err != nil {
-		return reject.New(protocol.ResponseSystemError,
-			fmt.Sprintf("look message by offset failed, %d: %v", h.Offset, err))
+		return notLookedUp(h.Offset, err)
 	}
-	var d msgstore.Draft
-	r.Each(func(rec []byte) {
-		var m message.Record
-		if err = message.ParseRecord(rec, &m); err == nil {
-			d = svc.meta.RetryDraft(&m)
-		}
-	})
-	if err != nil {
-		return reject.New(protocol.ResponseSystemError,
-			fmt.Sprintf("the message at %d cannot be read: %v", h.Offset, err))
-	}
+	d := svc.meta.RetryDraft(head)
 
 	// The limit of a client overrides that of its group.
 	limit := group.RetryLimit()
@@ -114,7 +100,7 @@ func (svc *Service) takeBack(req *codec.Command, h *SendBackHeader) *reject.Erro
 		limit = *h.MaxReconsumeTimes
 	}
 	if d.ReconsumeTimes >= limit || h.DelayLevel < 0 {
-		if topic, err = svc.meta.Topics.CreateDLQ(ctx, h.Group); err != nil {
+		if topic, err = svc.meta.Topics.CreateDLQ(h.Group); err != nil {
 			return reject.New(protocol.ResponseSystemError, "the dead-letter topic could not be created: "+err.Error())
 		}
 		d.Replace(message.PropDelay, "-1")
@@ -137,14 +123,27 @@ func (svc *Service) takeBack(req *codec.Command, h *SendBackHeader) *reject.Erro
 	d.QueueID = rand.Int32N(max(topic.WriteQueueNums, 1))
 	d.V2 = len(topic.TopicName) > message.MaxTopicBytesV1
 	d.StoreHost = svc.StoreHost
-	if r.Bytes <= rpc.AsideBytes/2 && !svc.store.ColdAt(h.Offset) { // the message and its copy
-		defer svc.mux.StepAside(rpc.FamilySend).Return()
+	store := func(m *message.Record) *reject.Error {
+		d.Body = m.Body
+		no := svc.putInternal(&d)
+		if no == nil {
+			svc.store.CountBack(h.Group, &d, names.IsDLQTopic(topic.TopicName))
+		}
+		return no
 	}
-	no := svc.putInternal(&d)
-	if no == nil {
-		svc.store.CountBack(h.Group, &d, names.IsDLQTopic(topic.TopicName))
+	var no *reject.Error
+	if err := svc.meta.Lookup(h.Offset, func(m *message.Record) error { no = store(m); return nil }); err != nil {
+		return notLookedUp(h.Offset, err)
 	}
 	return no
+}
+
+// notLookedUp returns the response to a request whose message cannot be read.
+func notLookedUp(pos int64, err error) *reject.Error {
+	if errors.Is(err, metadata.ErrDeleted) {
+		return nil // after an error the client would send the message to the retry topic itself
+	}
+	return reject.New(protocol.ResponseSystemError, fmt.Sprintf("look message by offset failed, %d: %v", pos, err))
 }
 
 // putInternal runs the transforms over a message that the broker itself sends, stores it and waits for

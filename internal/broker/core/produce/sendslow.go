@@ -1,7 +1,6 @@
 package produce
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -137,6 +136,7 @@ func (svc *Service) createTopics(cs *sendConn, reqs []*codec.Command) {
 			wishes = append(wishes, wish)
 		}
 	}
+	defer svc.mux.StepAside(rpc.FamilySend).Return()
 	svc.meta.Topics.CreateAllOnSend(svc.Tasks.Context(), wishes)
 }
 
@@ -196,6 +196,7 @@ func (svc *Service) sendSlowly(cs *sendConn, req *codec.Command) {
 // createTopic creates the topic of a message from the template in the request. A retry topic is created even where
 // automatic creation is off.
 func (svc *Service) createTopic(h *codec.SendHeader) (*protocol.TopicConfig, *reject.Error) {
+	defer svc.mux.StepAside(rpc.FamilySend).Return()
 	ctx := svc.Tasks.Context()
 	topic, err := svc.meta.Topics.CreateOnSend(ctx,
 		string(h.Topic), string(h.DefaultTopic), h.DefaultTopicQueueNums, h.UnitMode)
@@ -243,7 +244,7 @@ func (svc *Service) prepareRetry(
 		return svc.prepareSend(cs, req, h, topic, svc.Stats.Topic(h.Topic), asSent)
 	}
 
-	dead, err := svc.meta.Topics.CreateDLQ(context.WithoutCancel(svc.Tasks.Context()), group)
+	dead, err := svc.meta.Topics.CreateDLQ(group)
 	if err != nil {
 		return nil, reject.New(protocol.ResponseSystemError, "the dead-letter topic could not be created: "+err.Error())
 	}

@@ -81,6 +81,11 @@ func (svc *Service) updateOffset(x *rpc.Exchange, h *updateOffsetHeader) error {
 		svc.clients.Locks.Used(h.ConsumerGroup, h.Topic, *h.QueueID)
 	}
 
+	if topic := svc.meta.Topics.Get(h.Topic); topic != nil {
+		if err := svc.clients.Admit(h.ConsumerGroup, topic, false); err != nil {
+			return err
+		}
+	}
 	svc.clients.Begin(h.ConsumerGroup, h.Topic)
 	accepted := svc.clients.Offsets.Commit([]byte(h.ConsumerGroup), []byte(h.Topic), *h.QueueID, *h.CommitOffset)
 	if !accepted {

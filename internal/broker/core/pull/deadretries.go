@@ -68,18 +68,9 @@ func (svc *Service) giveUp(group string, pos int64) error {
 	if svc.deadRetries.has(pos) {
 		return nil
 	}
-	r, err := svc.meta.Lookup(pos)
-	defer r.Release()
-	if err != nil {
-		return err
+	err := svc.meta.Lookup(pos, func(m *message.Record) error { return svc.meta.StoreDeadLetter(group, m, m.ReconsumeTimes) })
+	if err == nil {
+		svc.deadRetries.add(pos)
 	}
-	var m message.Record
-	if err := message.ParseRecord(r.AppendTo(nil), &m); err != nil {
-		return err
-	}
-	if err := svc.meta.StoreDeadLetter(group, &m, m.ReconsumeTimes); err != nil {
-		return err
-	}
-	svc.deadRetries.add(pos)
-	return nil
+	return err
 }

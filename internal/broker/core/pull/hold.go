@@ -83,7 +83,7 @@ func (s *PullRequestHold) Len() int {
 
 // admit returns why a connection cannot have another held pull.
 func (s *PullRequestHold) admit(cs *pullConn) error {
-	if s.svc.Memory.Level() < memory.Full {
+	if s.svc.Memory.Fits(memory.WaitingPull) {
 		return nil
 	}
 	s.Mu.Lock()
@@ -95,7 +95,7 @@ func (s *PullRequestHold) admit(cs *pullConn) error {
 	if held < longpoll.Granted {
 		return nil
 	}
-	return s.svc.Memory.Lacks(memory.Full, "further waiting pulls")
+	return s.svc.Memory.Lacks(memory.WaitingPull, "further waiting pulls")
 }
 
 // Hold holds a pull until deadline. It drops the pull if its connection has closed, and answers it at once after close.
@@ -121,6 +121,7 @@ func (s *PullRequestHold) Hold(p *PullParams, deadline time.Time) {
 	}
 	q.push(h)
 	s.n++
+	s.svc.Memory.Charge(memory.WaitingPull, 1)
 	s.Mu.Unlock()
 
 	// Nothing announces a message that arrived between the empty read and the watch, nor a reset or a new subscription
@@ -194,6 +195,7 @@ func (s *PullRequestHold) leave(h *heldPull) bool {
 	h.older = nil
 	h.newer = nil
 	s.n--
+	s.svc.Memory.Charge(memory.WaitingPull, -1)
 	return true
 }
 

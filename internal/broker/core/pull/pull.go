@@ -251,6 +251,10 @@ func (svc *Service) checkPull(p *PullParams, h *codec.PullHeader) (*reject.Error
 		return reject.New(protocol.ResponseInvalidParameter, remark), forbidNothing
 	}
 
+	if err := svc.clients.Admit(p.Group.GroupName, p.Topic, false); err != nil {
+		return reject.Of(err), forbidNothing
+	}
+
 	// outdated needs the group's subscription even if the pull carries its own.
 	g := svc.clients.Consumers.FindBytes(h.ConsumerGroup)
 	if g != nil {
@@ -269,7 +273,7 @@ func (svc *Service) CheckConsumer(p *PullParams, group, topic []byte) (*reject.E
 		if err := names.ValidateGroup(string(group)); err != nil {
 			return reject.New(protocol.ResponseSubscriptionGroupNotExist, err.Error()), forbidNothing
 		}
-		if err := svc.Memory.Lacks(memory.Short, "the new consumer group "+string(group)); err != nil && svc.Conf().AutoCreateGroup {
+		if err := svc.Memory.Lacks(memory.Topic, "the new consumer group "+string(group)); err != nil && svc.Conf().AutoCreateGroup {
 			return reject.Of(err), forbidNothing
 		}
 		remark := fmt.Sprintf("subscription group [%s] does not exist, see autoCreateSubscriptionGroup", group)

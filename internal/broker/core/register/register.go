@@ -55,7 +55,7 @@ type Registrar struct {
 	Identity func() (id, epoch int64)
 	Topics   *metadata.TopicConfigManager
 	// orders is called with the order configuration.
-	orders func(ctx context.Context, table map[string]string)
+	orders func(table map[string]string)
 	// Answered is called with each answer of a name server. It may be nil.
 	Answered func(resp *codec.Command)
 	// Way reports whether producers may send to the leader by way of this node. It may be nil.
@@ -594,7 +594,7 @@ func (r *Registrar) register(
 		if err := codec.DecodeBody(resp.Body, &kv); err != nil {
 			r.Log.Warn("the order configuration of a name server cannot be read", "addr", t.addr, "err", err)
 		} else {
-			r.orders(ctx, kv.Table)
+			r.orders(kv.Table)
 		}
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 	"rmq/internal/broker/core/feature"
 	"rmq/internal/broker/core/lead"
 	"rmq/internal/broker/core/metadata"
+	"rmq/remoting/protocol"
 )
 
 // Service keeps the broker registered at its name servers. The broker starts and stops it by itself, because
@@ -36,7 +37,7 @@ func New(e *env.Env, l *lead.Lead, meta *metadata.Service) *Service {
 		Log:      e.Log,
 	}
 	// A follower registers its topics too.
-	meta.OnAdopted = svc.Registrar.Reregister
+	meta.OnAdopted = func(added []*protocol.TopicConfig) { svc.Registrar.Changed(metadata.NoWait(), added) }
 	return svc
 }
 

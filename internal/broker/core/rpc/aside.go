@@ -10,7 +10,7 @@ const quotaPerAside = 64 << 10
 // Aside is a job that does not count as a worker.
 type Aside struct{ e *executor }
 
-// StepAside is called by a job of the family f that is about to wait for the log. The next job gets its place, so requests share
+// StepAside is called by a job of the family f that is about to wait for the log or for a name server. The next job gets its place, so requests share
 // a sync however few the workers are. If too many wait already, it keeps its place. The job calls Return after its wait.
 func (mux *Mux) StepAside(f Family) Aside {
 	return mux.Executors[f].stepAside(int(mux.Memory.In.Limit() / quotaPerAside))

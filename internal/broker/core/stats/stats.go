@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/internal/base/memory"
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/shardmap"
 )
@@ -23,6 +24,8 @@ type BrokerStats struct {
 	Boot time.Time
 
 	clock  func() time.Time
+	budget *memory.Budget
+	spare  GroupStats // counts for the groups that have no memory for statistics
 	Topics *shardmap.Map[TopicStats]
 	Groups *shardmap.Map[GroupStats] // by topic@group
 	Put    Meter                     // BROKER_PUT_NUMS
@@ -56,17 +59,17 @@ type GroupStats struct {
 	SendBack Meter
 	DLQ      Meter
 
-	looks  bool                     // the group of tools, whose reads do not count as consumption
-	queues atomic.Pointer[[]*Meter] // time from request to answer, milliseconds, by queue
-	grow   sync.Mutex               // changes of queues
+	looks  bool                  // the group of tools, whose reads do not count as consumption
+	queues shardmap.Slots[Meter] // time from request to answer, milliseconds
 }
 
 // New returns the statistics of a broker that starts now.
-func New(clock func() time.Time) *BrokerStats {
+func New(clock func() time.Time, budget *memory.Budget) *BrokerStats {
 	now := clock()
 	s := &BrokerStats{
 		Boot:     now,
 		clock:    clock,
+		budget:   budget,
 		Topics:   shardmap.New[TopicStats](),
 		Groups:   shardmap.New[GroupStats](),
 		day:      now.YearDay(),
@@ -100,7 +103,11 @@ func (s *BrokerStats) Group(group, topic []byte) *GroupStats {
 	if g, ok := s.Groups.GetBytes(key); ok {
 		return g
 	}
+	if !s.budget.Fits(memory.Rates) && string(group) != names.ToolsGroup {
+		return &s.spare
+	}
 	return s.Groups.GetOrMake(string(key), func() *GroupStats {
+		s.budget.Charge(memory.Rates, 1)
 		g := &GroupStats{looks: string(group) == names.ToolsGroup}
 		g.meters(func(m *Meter) {
 			m.start(s.clock())
@@ -133,7 +140,7 @@ func (s *BrokerStats) Pulled(g *GroupStats, queueID int32, messages, bytes int64
 	}
 	s.PullTook.Add(int64(took), 1)
 	storeMax(&s.GetMax, int64(took))
-	if q := g.queue(queueID, s.clock); q != nil {
+	if q := s.queue(g, queueID); q != nil {
 		q.Add(took.Milliseconds(), 0)
 	}
 }
@@ -154,39 +161,44 @@ func storeMax(a *atomic.Int64, v int64) {
 	}
 }
 
-// findQueue returns the meter of a queue, nil if it has none. It takes no lock.
-func (g *GroupStats) findQueue(id int64) *Meter {
-	qs := g.queues.Load()
-	if qs == nil || id < 0 || id >= int64(len(*qs)) {
-		return nil
-	}
-	return (*qs)[id]
-}
-
-// queue returns the meter of a queue, and creates it if necessary. It returns nil for an invalid id.
-func (g *GroupStats) queue(id int32, clock func() time.Time) *Meter {
-	if m := g.findQueue(int64(id)); m != nil {
+// queue returns the meter of a queue, and creates it if there is memory. It returns nil for an invalid id.
+func (s *BrokerStats) queue(g *GroupStats, id int32) *Meter {
+	if m := g.queues.At(id); m != nil || id < 0 || id >= names.MaxQueueID || !s.budget.Fits(memory.QueueRates) || g == &s.spare {
 		return m
 	}
-	if id < 0 || id >= names.MaxQueueID {
-		return nil
-	}
+	return g.queues.Make(id, func() *Meter {
+		s.budget.Charge(memory.QueueRates, 1)
+		m := &Meter{}
+		m.start(s.clock())
+		return m
+	})
+}
 
-	// Readers take no lock, so the change goes into a copy.
-	g.grow.Lock()
-	defer g.grow.Unlock()
-	var next []*Meter
-	if qs := g.queues.Load(); qs != nil {
-		next = slices.Clone(*qs)
-	}
-	missing := max(0, int(id)+1-len(next))
-	next = append(next, make([]*Meter, missing)...)
-	if next[id] == nil {
-		next[id] = &Meter{}
-		next[id].start(clock())
-	}
-	g.queues.Store(&next)
-	return next[id]
+// Count adds the statistics of groups to a bill. Those of a topic are in its price.
+func (s *BrokerStats) Count(b *memory.Bill) {
+	s.Groups.Each(func(_ string, g *GroupStats) bool {
+		b.Add(memory.Rates, 1)
+		b.Add(memory.QueueRates, g.queues.Len())
+		return true
+	})
+}
+
+// Shed drops the statistics of the groups that were idle for a minute, and the times by queue of the others, which few tools
+// show. It reports whether there were any.
+func (s *BrokerStats) Shed() (some bool) {
+	now := s.clock()
+	s.Groups.Each(func(key string, g *GroupStats) bool {
+		some = some || g.queues.Len() > 0
+		g.queues.Clear()
+		idle := true
+		g.meters(func(m *Meter) {
+			minute, _, _ := m.View(now, false)
+			idle = idle && minute.Sum == 0
+		})
+		some = idle && s.Groups.Remove(key) || some
+		return true
+	})
+	return some
 }
 
 // meters calls f with each meter of the group.
@@ -194,12 +206,8 @@ func (g *GroupStats) meters(f func(*Meter)) {
 	f(&g.Get)
 	f(&g.SendBack)
 	f(&g.DLQ)
-	if qs := g.queues.Load(); qs != nil {
-		for _, q := range *qs {
-			if q != nil {
-				f(q)
-			}
-		}
+	for _, q := range g.queues.All() {
+		f(q)
 	}
 }
 
@@ -252,7 +260,7 @@ func (s *BrokerStats) meter(name, key string) (m *Meter, sizes, ok bool) {
 		if err != nil || !ok {
 			return nil, false, false
 		}
-		m = g.findQueue(id)
+		m = g.queues.At(int32(id))
 		return m, false, m != nil
 	}
 

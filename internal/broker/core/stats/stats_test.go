@@ -6,13 +6,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/base/memory"
 	"rmq/internal/broker/brokertest"
 )
 
 // Windows of a meter begin where they should, rest costs nothing, and rates are over the time that there is.
 func TestStats(t *testing.T) {
 	clock := brokertest.NewClock()
-	s := New(clock.Now)
+	s := New(clock.Now, memory.NewBudget(0, nil, nil))
 	topic := s.Topic([]byte("T"))
 	run := func(seconds int, each func()) {
 		for range seconds {
@@ -68,7 +69,7 @@ func TestStats(t *testing.T) {
 // The counts of a day begin at midnight.
 func TestStatsMidnight(t *testing.T) {
 	clock := brokertest.NewClock()
-	s := New(clock.Now)
+	s := New(clock.Now, memory.NewBudget(0, nil, nil))
 	topic := s.Topic([]byte("T"))
 	day := func() {
 		clock.Advance(24 * time.Hour)

@@ -106,6 +106,7 @@ func (svc *Service) OpenStore(ctx context.Context) (err error) {
 	o.Rebooted = svc.Rebooted
 	o.Scrub.Others = svc.scrubOwn
 	o.Times = svc.Times
+	o.Reserve = svc.Memory.Reserve
 	o.Backlogs = svc.opening.Backlogs
 	o.Events = storeevents.Listener(svc.Times.Event)
 	o.Events.Arrive = svc.opening.Arrive

@@ -96,6 +96,7 @@ func (svc *Service) updateTopic(_ *rpc.Exchange, h *codec.CreateTopicHeader) err
 func (svc *Service) putTopics(configs ...*protocol.TopicConfig) error {
 	ctx, cancel := metadata.CreateContext()
 	defer cancel()
+	defer svc.mux.StepAside(rpc.FamilyAdmin).Return()
 	return svc.meta.Topics.Put(ctx, configs...)
 }
 

@@ -125,34 +125,18 @@ func (svc *Service) mostBytes() int64 {
 // record appends the stored message at pos to the body, unless it is of another topic or the body would be too long.
 // topic may be "" for any.
 func (svc *Service) record(x *rpc.Exchange, pos int64, topic string) (full bool, err error) {
-	r, err := svc.meta.Lookup(pos)
-	if r == nil {
-		return false, err
-	}
-	defer r.Release()
-	if err != nil {
-		return false, err
-	}
-
-	if topic != "" {
+	err = svc.meta.Lookup(pos, func(m *message.Record) error {
 		// The search has not checked the right to a message that it could not read.
-		who := svc.meta.Caller(x.Conn, x.Req)
-		other := false
-		r.Each(func(rec []byte) {
-			var m message.Record
-			err = message.ParseRecord(rec, &m)
-			other = string(m.Topic) != topic || svc.meta.CheckMessage(who, &m, acl.Sub|acl.Get) != nil
-		})
-		if err != nil || other {
-			return false, err
+		if topic != "" && (string(m.Topic) != topic || svc.meta.CheckMessage(svc.meta.Caller(x.Conn, x.Req), m, acl.Sub|acl.Get) != nil) {
+			return nil
 		}
-	}
-
-	if len(x.Resp.Body) > 0 && int64(len(x.Resp.Body)+r.Bytes) > svc.mostBytes() || r.Bytes > rpc.MaxBodyBytes {
-		return true, nil
-	}
-	x.Resp.Body = r.AppendTo(x.Resp.Body)
-	return false, nil
+		full = len(x.Resp.Body) > 0 && int64(len(x.Resp.Body))+int64(m.Size) > svc.mostBytes() || m.Size > rpc.MaxBodyBytes
+		if !full {
+			x.Resp.Body = append(x.Resp.Body, m.Bytes()...)
+		}
+		return nil
+	})
+	return full, err
 }
 
 // viewMessage answers 33.

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"rmq/internal/base/memory"
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/broker/core/stats"
@@ -26,6 +27,9 @@ type history struct {
 	at    time.Time // the time of the newest values
 	taken int       // samples so far; sample n of each line is at n % historyLength
 	lines map[historyKey]*historyLine
+	// short is set while memory is: there are no new lines then, and one that has been 0 for a sample goes.
+	short bool
+	lacks int // lines below maxHistories for which there is no memory
 }
 
 // historyKey identifies a line. name is a topic, a group, or "" for the whole broker.
@@ -55,14 +59,14 @@ func (h *history) begin(now time.Time) {
 	h.at = now
 	h.taken++
 	for key, l := range h.lines {
-		if h.taken-l.last >= historyLength {
+		if h.taken-l.last >= historyLength || h.short && h.taken-l.last > 1 {
 			delete(h.lines, key)
 		}
 		l.values[h.taken%historyLength] = 0
 	}
 }
 
-// set records a value in the current sample. It drops the value of a new line once there are maxHistories lines.
+// set records a value in the current sample. It drops the value of a new line if there is no room for it.
 // Called with mu held.
 func (h *history) set(kind historyKind, name string, value float64) {
 	if value == 0 {
@@ -72,7 +76,7 @@ func (h *history) set(kind historyKind, name string, value float64) {
 	key := historyKey{kind, name}
 	l := h.lines[key]
 	if l == nil {
-		if len(h.lines) >= maxHistories {
+		if len(h.lines) >= maxHistories-h.lacks {
 			return
 		}
 		if h.lines == nil {
@@ -125,6 +129,9 @@ func (svc *Service) SampleHistory() {
 	h := &svc.history
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.short = !svc.Memory.Fits(memory.Chart)
+	spare := max(svc.Memory.Limit.Of(memory.State)-svc.Memory.State().Sum(), 0) / memory.Chart.Bytes
+	h.lacks = int(max(int64(maxHistories-len(h.lines))-spare/2, 0))
 	h.begin(now)
 	h.set(historyIn, "", svc.Stats.TPS("BROKER_PUT_NUMS", ""))
 	h.set(historyOut, "", svc.Stats.TPS("BROKER_GET_NUMS", ""))
@@ -173,4 +180,11 @@ func (svc *Service) answerHistory(x *rpc.Exchange, q *codec.HistoryHeader) error
 		body.Out = h.line(historyOut, "")
 	}
 	return x.Body(body)
+}
+
+// Count implements [feature.Feature].
+func (svc *Service) Count(b *memory.Bill) {
+	svc.history.mu.Lock()
+	defer svc.history.mu.Unlock()
+	b.Add(memory.Chart, len(svc.history.lines))
 }

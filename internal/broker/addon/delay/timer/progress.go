@@ -46,6 +46,16 @@ func (s *Service) sample(last Count) (total Count) {
 	return total
 }
 
+// Near returns the number of messages that are in memory.
+func (s *Service) Near() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.master {
+		return 0
+	}
+	return s.near
+}
+
 // Progress returns the figures of the delivery.
 func (s *Service) Progress() Progress {
 	_, high, _ := s.o.Store.QueueRange(message.TopicTimer, 0)

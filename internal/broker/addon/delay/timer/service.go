@@ -146,6 +146,7 @@ type Service struct {
 	// uncounted has the changes in the numbers of waiting messages that are not in state yet.
 	uncounted map[string]int64
 	taken     int64   // a copy of read, for Progress
+	near      int     // the entries of index, for Near
 	inRate    float64 // messages a second that began to wait
 	outRate   float64 // messages a second that ceased to wait
 	overdue   time.Duration

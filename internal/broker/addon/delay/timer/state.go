@@ -105,6 +105,7 @@ func (s *Service) progress() {
 	}
 	clear(s.counted)
 	s.taken = s.read
+	s.near = len(s.index.near)
 	s.overdue = 0
 	if ok {
 		s.overdue = time.Duration(max(now-first.due(), 0)) * time.Millisecond

@@ -236,6 +236,26 @@ func (q *Queue) Repeated(client, name string) {
 	}
 }
 
+// Release makes the messages that a client holds come again at due, ms, as if it had never got them. It reports whether there are any.
+func (q *Queue) Release(client string, due int64) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	h := holderOf(client)
+	var released []*message
+	for i := range q.open {
+		if m := &q.open[i]; m.invisible() && m.holder == h {
+			m.holder, m.doubted, m.due = nobody, false, due
+			m.uncount()
+			q.date(m)
+			released = append(released, m)
+		}
+	}
+	if len(released) > 0 {
+		q.line(q.appendOpen(nil, slices.Values(released)))
+	}
+	return len(released) > 0
+}
+
 // Doubt makes the messages that holders got between since and to come again at due, even if the holders are online:
 // the answer may not have reached them. All times are in ms.
 func (q *Queue) Doubt(since, to, due int64) {

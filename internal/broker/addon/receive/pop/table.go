@@ -84,6 +84,13 @@ func (t *Table) make(k Key, next int64) (q *Queue, made bool) {
 	return q, true
 }
 
+// Len returns the number of queues.
+func (t *Table) Len() int {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return len(t.queues)
+}
+
 // All lists the queues, in no order.
 func (t *Table) All() []*Queue {
 	t.mu.RLock()

@@ -43,13 +43,18 @@ func (s *Service) read(
 		return res.NextOffset, err
 	}
 
-	res.Each(func(b []byte) {
+	// f may read the log too, so the result must give its memory back first.
+	var records [][]byte
+	res.Each(func(b []byte) { records = append(records, slices.Clone(b)) })
+	next = res.NextOffset
+	res.Release()
+	for _, b := range records {
 		var rec message.Record
 		if message.ParseRecord(b, &rec) == nil {
 			f(&rec)
 		}
-	})
-	return res.NextOffset, nil
+	}
+	return next, nil
 }
 
 // begin loads the transactions that earlier masters left open. No transaction ends before that. Records that

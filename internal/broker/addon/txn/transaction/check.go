@@ -482,19 +482,17 @@ func (s *Service) IsOpen(ctx context.Context, pos int64) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	var half message.Record
-	release, err := s.lookup(pos, &half)
-	defer release()
+	half, err := s.head(pos)
 	if err != nil {
 		return false, err
 	}
 	if string(half.Topic) != format.HalfTopic {
 		return false, fmt.Errorf("%w: the message at %d is not a half message", ErrNotFound, pos)
 	}
-	if s.inDoubt(r, &half) {
+	if s.inDoubt(r, half) {
 		return false, ErrBusy
 	}
-	p := placeOf(&half)
+	p := placeOf(half)
 	return !s.find(r, &p), nil
 }
 
@@ -506,9 +504,7 @@ func (s *Service) Resume(ctx context.Context, pos int64) error {
 		return err
 	}
 
-	var half message.Record
-	release, err := s.lookup(pos, &half)
-	defer release()
+	half, err := s.head(pos)
 	if err != nil {
 		return err
 	}
@@ -516,11 +512,11 @@ func (s *Service) Resume(ctx context.Context, pos int64) error {
 	if topic != format.HalfTopic && topic != format.GivenUpTopic {
 		return fmt.Errorf("%w: the message at %d is of topic %s", ErrNotFound, pos, topic)
 	}
-	if s.deleted(&half) {
+	if s.deleted(half) {
 		return errDeleted
 	}
 
-	p := placeOf(&half)
+	p := placeOf(half)
 	if err := s.lock(ctx, r, p.first); err != nil {
 		return err
 	}
@@ -539,7 +535,7 @@ func (s *Service) Resume(ctx context.Context, pos int64) error {
 		}
 	}
 	if !done {
-		if done, err = s.committed(ctx, &half); err != nil {
+		if done, err = s.committed(ctx, half); err != nil {
 			return err
 		}
 	}
@@ -548,7 +544,12 @@ func (s *Service) Resume(ctx context.Context, pos int64) error {
 	}
 
 	// Store the copy before the old half message is finished: a crash in between leaves both, and loses neither.
-	m := s.copyOf(&half, 0)
+	release, err := s.lookup(pos, half)
+	defer release()
+	if err != nil {
+		return err
+	}
+	m := s.copyOf(half, 0)
 	rec, err := s.o.Broker.Encode(nil, &m)
 	if err != nil {
 		return err

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"rmq/engine"
+	"rmq/internal/base/memory"
+	"rmq/internal/broker/core/msgstore"
 	"rmq/internal/disk/format"
 	"rmq/message"
 )
@@ -28,6 +30,7 @@ type End struct {
 	place   place
 	topic   string // of the committed message, in the log
 	seconds int64  // the duration of the transaction
+	release func() // of a large half message, whose memory covers the copy until that is stored; may be nil
 }
 
 // End appends to dst the record that ends a transaction. The caller stores it and then calls [End.Stored]; until then
@@ -76,7 +79,19 @@ func (s *Service) end(ctx context.Context, e *End, dst []byte) (rec []byte, err 
 
 	var half message.Record
 	release, err := s.lookup(e.Pos, &half)
-	defer release()
+	defer func() {
+		if len(rec)-len(dst) > memory.SmallResponse {
+			e.release = release
+		} else {
+			release()
+		}
+	}()
+	// The search for an earlier outcome reads the log too.
+	dropBody := func() *message.Record {
+		half = *msgstore.Head(&half)
+		release()
+		return &half
+	}
 	if err != nil {
 		return dst, err
 	}
@@ -97,11 +112,11 @@ func (s *Service) end(ctx context.Context, e *End, dst []byte) (rec []byte, err 
 
 	// The first outcome wins.
 	if s.find(r, &p) {
-		return dst, s.again(ctx, r, e, &half)
+		return dst, s.again(ctx, r, e, dropBody())
 	}
 	// After a crash between a commit and its op record the transaction looks open. Only the index has the commit.
 	if s.mayLackOpRecord(r, &half) {
-		committed, err := s.committed(ctx, &half)
+		committed, err := s.committed(ctx, dropBody())
 		if err != nil {
 			return dst, err
 		}
@@ -111,6 +126,9 @@ func (s *Service) end(ctx context.Context, e *End, dst []byte) (rec []byte, err 
 				return dst, fmt.Errorf("%w: it was committed", ErrEnded)
 			}
 			return dst, nil
+		}
+		if release, err = s.lookup(e.Pos, &half); err != nil {
+			return dst, err
 		}
 	}
 	if e.Commit && s.outcomeUnread(r, &half) {
@@ -134,6 +152,9 @@ func (s *Service) end(ctx context.Context, e *End, dst []byte) (rec []byte, err 
 func (e *End) Stored(at engine.Result, taken bool, err error) {
 	s := e.s
 	defer s.unlock(e.r, e.place.first)
+	if e.release != nil {
+		e.release()
+	}
 
 	if err != nil && !s.o.Broker.Stored(err) {
 		if taken {
@@ -290,7 +311,7 @@ func (s *Service) committed(ctx context.Context, half *message.Record) (bool, er
 		return false, ErrBusy
 	}
 
-	_, topic, err := s.final(nil, half)
+	_, topic, err := s.final(nil, msgstore.Head(half))
 	if err != nil {
 		return false, err
 	}
@@ -328,9 +349,7 @@ func (s *Service) committed(ctx context.Context, half *message.Record) (bool, er
 
 // outcomeOf reports whether the message at pos is the committed form of half.
 func (s *Service) outcomeOf(pos int64, uniq []byte, half *message.Record) (bool, error) {
-	var final, other message.Record
-	release, err := s.lookup(pos, &final)
-	defer release()
+	final, err := s.head(pos)
 	if err != nil || final.SysFlag.Transaction() != message.FlagCommit {
 		return false, err
 	}
@@ -342,9 +361,8 @@ func (s *Service) outcomeOf(pos int64, uniq []byte, half *message.Record) (bool,
 	}
 
 	// A producer may use a unique key again. It is the same transaction if both half messages are copies of one.
-	free, err := s.lookup(final.PreparedTransactionOffset, &other)
-	defer free()
-	return err == nil && firstOf(&other) == firstOf(half), err
+	other, err := s.head(final.PreparedTransactionOffset)
+	return err == nil && firstOf(other) == firstOf(half), err
 }
 
 // ownImmunity returns the time before the first check, if the producer has set one.

@@ -397,7 +397,8 @@ func number(rec *message.Record, name string) (int64, bool) {
 	return n, err == nil
 }
 
-// lookup parses the record at a position into rec, which is valid until release is called. release is never nil.
+// lookup parses the record at a position into rec, which is valid until release is called. release is never nil, and may be
+// called again. A large record has memory from a quota, so the caller must not read the log until then.
 func (s *Service) lookup(pos int64, rec *message.Record) (release func(), err error) {
 	res, err := s.o.Store.Lookup(pos)
 	if mayExist(err) {
@@ -410,16 +411,21 @@ func (s *Service) lookup(pos int64, rec *message.Record) (release func(), err er
 		return func() {}, errors.Join(ErrNotFound, err)
 	}
 	if err == nil {
-		err = ErrNotFound
-		res.Each(func(b []byte) {
-			err = message.ParseRecord(b, rec)
-		})
+		err = msgstore.Parse(res, rec)
 	}
 	if err != nil {
 		res.Release()
 		return func() {}, fmt.Errorf("%w: %w", ErrNotFound, err)
 	}
 	return res.Release, nil
+}
+
+// head reads the record at a position without its body.
+func (s *Service) head(pos int64) (*message.Record, error) {
+	var rec message.Record
+	release, err := s.lookup(pos, &rec)
+	defer release()
+	return msgstore.Head(&rec), err
 }
 
 // mayExist reports whether a read by position has failed without showing that there is no record.

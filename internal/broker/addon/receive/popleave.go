@@ -1,0 +1,100 @@
+package receive
+
+import (
+	"slices"
+	"time"
+
+	"rmq/internal/broker/addon/receive/pop"
+	"rmq/internal/broker/core/rpc"
+	"rmq/internal/wire/remoting"
+)
+
+// recentPop is an answer whose messages a client holds.
+type recentPop struct {
+	queues []*pop.Queue
+	taken  int64 // the time in the receipts, in Unix milliseconds
+	at     time.Time
+}
+
+const (
+	// PopAnswer is the age from which an answer counts as received when its connection ends.
+	PopAnswer = 5 * time.Second
+	// PopDoubt is the time after which the messages of a newer answer are redelivered, unless they are acknowledged.
+	PopDoubt = 30 * time.Second
+)
+
+// note remembers an answer that is about to be sent.
+func (s *PopState) note(c *remoting.Conn, queues []*pop.Queue, taken int64) {
+	cs := s.svc.Conns.Of(rpc.StateOf(c))
+	now := time.Now()
+	s.answered.Store(taken)
+
+	cs.Mu.Lock()
+	old := slices.IndexFunc(cs.Pops, func(r recentPop) bool {
+		return now.Sub(r.at) < PopAnswer
+	})
+	if old < 0 {
+		old = len(cs.Pops)
+	}
+	cs.Pops = append(cs.Pops[old:], recentPop{
+		queues: queues,
+		taken:  taken,
+		at:     now,
+	})
+	cs.Mu.Unlock()
+
+	// If the connection has closed already, the call of doubt at its end has missed this answer.
+	select {
+	case <-c.Done():
+		s.doubt(cs)
+	default:
+	}
+}
+
+// doubt is called when a connection has ended, because the client may not have received the newest answers.
+func (s *PopState) doubt(cs *popConn) {
+	cs.Mu.Lock()
+	recent, left := cs.Pops, cs.left
+	cs.Pops = nil
+	cs.Mu.Unlock()
+
+	if s.svc.lead.NotReady() != nil { // the next leader doubts them: see takeOver
+		return
+	}
+	if left != (leaver{}) {
+		s.release(left)
+	}
+	for _, r := range recent {
+		if time.Since(r.at) >= PopAnswer {
+			continue
+		}
+		for _, q := range r.queues {
+			due := s.Now().Add(PopDoubt).UnixMilli()
+			q.Doubt(r.taken, r.taken, due)
+		}
+	}
+}
+
+// leaver is a consumer that has said goodbye.
+type leaver struct{ group, client string }
+
+// popRelease leaves time for an acknowledgement that the goodbye has overtaken.
+const popRelease = 500 * time.Millisecond
+
+// goodbye has the messages of a client released when its connection ends, after which no pop can give it more.
+func (s *PopState) goodbye(c *remoting.Conn, group, client string) {
+	cs := s.svc.Conns.Of(rpc.StateOf(c))
+	cs.Mu.Lock()
+	defer cs.Mu.Unlock()
+	cs.left = leaver{group, client} // the connection of a gRPC client has no other
+}
+
+// release makes the messages of a client due. It has not failed at them, so their deliveries do not count.
+func (s *PopState) release(l leaver) {
+	due := s.Now().Add(popRelease).UnixMilli()
+	for _, q := range s.Table.All() {
+		if q.Group == l.group && q.Release(l.client, due) && q.IsLite() {
+			s.svc.Lites.offerAt(q, due)
+		}
+	}
+}

@@ -5,13 +5,16 @@ COUNT     ?= 6
 BENCHTIME ?= 1s
 REF       ?= HEAD
 
-.PHONY: bench bench-process bench-compare bench-against bench-failover bench-java-consumers growth bench-grpc topics drills-measure
+.PHONY: bench bench-process bench-scaling bench-compare bench-against bench-failover bench-java-consumers growth bench-grpc topics drills-measure
 
 bench: ## the Go benchmarks, ready for benchstat; RMQ_BENCH_QUEUES=80000 for stores of the largest size
 	$(GO) test -run '^$$' -bench '$(BENCH)' -count $(COUNT) -timeout 2h ./engine ./engine/internal/... ./message ./internal/namesrv
 
 bench-process: ## the real processes: cold start, memory, pulling a backlog, a replica that catches up or idles
 	$(GO) test -run '^$$' -bench . -benchtime 3x -count $(COUNT) -timeout 2h ./internal/bench/driver/wire
+
+bench-scaling: build ## every command, console page and offline tool, and calls of library and client, at 100 times the size; CELLS selects (Linux)
+	RMQ_CELLS='$(CELLS)' $(GO) test -tags drills -run '^$$' -bench . -benchtime 1x -v -timeout 1h ./test/scaling
 
 bench-compare: ## the benchmarks of REF=HEAD against the working tree, in interleaved rounds in random order, through benchstat
 	@set -e; tmp=$$(mktemp -d); trap 'git worktree remove --force $$tmp/ref; rm -rf $$tmp' EXIT; \

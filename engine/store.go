@@ -235,6 +235,7 @@ func (s *Store) maxUnflushed() int64 {
 func (s *Store) start() {
 	s.group = run.New(context.Background(), "engine")
 	s.queues.Group = s.group
+	s.mapped.Group = s.group
 	s.cleaner = newCleaner(storeTarget{s}, s.o.Retention, s.o.Clock, s.cleaned)
 	s.cleaner.log = s.o.Logger
 	s.cleaner.archived = s.o.Archive != nil

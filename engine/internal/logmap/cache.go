@@ -94,6 +94,8 @@ type windowKey struct {
 type Cache struct {
 	// Acquire returns the segment that has pos, open until its Release, or nil.
 	Acquire func(pos int64) Segment
+	// Group runs the loads ahead of dense readers.
+	Group *run.Group
 
 	mu       sync.Mutex // not held while a window is locked
 	windows  map[windowKey]*window
@@ -135,7 +137,7 @@ func (c *Cache) windowAt(pos int64, dense bool) *window {
 	if c.windows == nil {
 		c.windows = map[windowKey]*window{}
 	}
-	w := &window{file: m, start: start, end: start + size, view: view, key: key, streams: dense && view.Stream()}
+	w := &window{file: m, start: start, end: start + size, view: view, key: key, streams: dense && vfs.Stream(view)}
 	c.windows[key] = w
 	c.bytes += size
 	return w

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/base/run"
 	"rmq/internal/base/vfs"
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/lab/labtest"
@@ -32,8 +33,9 @@ func endless(t *testing.T, size int64) (*Cache, *vfstest.Faulty) {
 	f, err := disk.OpenFile(path.Join(t.TempDir(), "segment"), os.O_RDWR|os.O_CREATE, 0o600)
 	require.NoError(t, err)
 	require.NoError(t, f.Truncate(size))
-	c := &Cache{Acquire: func(pos int64) Segment { return segment{pos - pos%size, size, f} }}
+	c := &Cache{Acquire: func(pos int64) Segment { return segment{pos - pos%size, size, f} }, Group: run.New(t.Context(), "log")}
 	t.Cleanup(func() {
+		require.NoError(t, c.Group.Wait())
 		for range idleSweeps + 1 {
 			c.sweep()
 		}

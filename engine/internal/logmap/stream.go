@@ -1,6 +1,7 @@
 package logmap
 
 import (
+	"context"
 	"time"
 
 	"rmq/internal/base/vfs"
@@ -39,7 +40,9 @@ func (c *Cache) prefetch(w *window, pos int64) {
 		}
 		select {
 		case prefetches <- struct{}{}:
-			go w.load(step)
+			if !c.Group.TryGo("prefetch", func(context.Context) error { w.load(step); return nil }) {
+				<-prefetches
+			}
 		default:
 			asked.Store(0)
 			return

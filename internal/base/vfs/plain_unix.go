@@ -65,8 +65,6 @@ func (f *plainFile) View(off, n int64) (View, error) {
 	return newView(f, off, mm), nil
 }
 
-func (v *osView) Stream() bool { return false }
-
 func (v *osView) Resident(int64) bool { return false }
 
 func (v *osView) Request(extents []Extent) {

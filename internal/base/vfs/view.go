@@ -19,14 +19,18 @@ type View interface {
 	Resident(off int64) bool
 	// Request starts to read the pages of all extents, and no others.
 	Request(extents []Extent)
-	// Stream has each Load read ahead by itself, for a reader that needs most of the bytes. The kernel then takes large folios, which cost
-	// a sixth of the CPU time of Request. It reports whether the system can.
-	Stream() bool
 	// Load waits, in a system call, until the pages of all extents are in memory.
 	Load(extents []Extent) error
 	// Unload removes pages from the page tables, so that [File.DropCache] can release them.
 	Unload(e Extent)
 	io.Closer
+}
+
+// Stream has each Load of v read ahead by itself, for a reader that needs most of the bytes. The kernel then takes large folios, which
+// cost a sixth of the CPU time of Request. It reports whether v can.
+func Stream(v View) bool {
+	s, ok := v.(interface{ Stream() bool })
+	return ok && s.Stream()
 }
 
 // ErrFault means that a mapped page has a bad sector, or is beyond the end of its file.

@@ -25,7 +25,7 @@ func TestApply(t *testing.T) {
 		"flushIntervalCommitLog=10": {FlushInterval: 10 * time.Millisecond},
 		"messageIndexEnable=false":  {IndexDisabled: true},
 		"messageIndexEnable=true":   {},
-		"memoryLimit=128MiB":        {MaxUnflushed: 10 << 20, MaxPending: 4 << 20, TailCache: 2 << 20, QueueCache: 6 << 20},
+		"memoryLimit=128MiB":        {MaxUnflushed: 10 << 20, MaxPending: 4 << 20, TailCache: 2 << 20, QueueCache: 4 << 20},
 	} {
 		key, value, _ := strings.Cut(line, "=")
 		var o engine.Options

@@ -30,7 +30,6 @@ func (f *heapFile) View(off, n int64) (vfs.View, error) {
 
 func (v *heapView) Bytes() []byte       { return v.bytes }
 func (v *heapView) Resident(int64) bool { return false }
-func (v *heapView) Stream() bool        { return false }
 
 func (v *heapView) Request([]vfs.Extent) {}
 func (v *heapView) Unload(vfs.Extent)    {}
@@ -63,6 +62,8 @@ func (x *faultyFile) View(off, n int64) (vfs.View, error) {
 	}
 	return &faultyView{View: v, x: x, off: off}, nil
 }
+
+func (v *faultyView) Stream() bool { return vfs.Stream(v.View) }
 
 func (v *faultyView) Load(extents []vfs.Extent) error {
 	for _, e := range extents {

@@ -13,8 +13,10 @@
 //		the users who consume in a group
 //	rebalancelock lostlocks
 //		locks on queues; those of clients that have died
-//	consumeroffset consumeroffset_replica offsetbounds pairbounds
-//		offsets; on a follower; after a loss at the end of the log; after a change of master
+//	places
+//		the memory of a group in the queues of a topic
+//	consumeroffset consumeroffset_touched consumeroffset_replica offsetbounds pairbounds
+//		offsets; those that have changed; on a follower; after a loss at the end of the log; after a change of master
 //	starts consumeroffset_starts groupage
 //		where a group begins in a queue without an offset; how that is stored; when it began at other brokers
 package clients

@@ -162,7 +162,7 @@ func (c *Client) Close(ctx context.Context) error {
 	for _, m := range consumers {
 		leaving = append(leaving, m.stop(ctx))
 	}
-	errs := []error{inParallel(ctx, leaving, func(leave func() error) error { return leave() })}
+	errs := []error{inParallel(leaving, func(leave func() error) error { return leave() })}
 
 	// The tracer's own producer closes last: the others flush their traces through it.
 	c.tracing.Lock()
@@ -239,7 +239,7 @@ func (c *Client) refreshRoutes(ctx context.Context) {
 			topics[t] = true
 		}
 	}
-	_ = inParallel(ctx, slices.Collect(maps.Keys(topics)), func(topic string) error { // none fails
+	_ = inParallel(slices.Collect(maps.Keys(topics)), func(topic string) error { // none fails
 		c.renewRoute(ctx, topic)
 		return nil
 	})

@@ -34,7 +34,7 @@ func (c *Client) watchPulls(ctx context.Context) error {
 	for now := range run.Ticks(ctx, time.Second) {
 		addrs := map[string]bool{}
 		c.intake.eachLate(now, func(t *tap) { addrs[t.call.addr] = true })
-		_ = inParallel(ctx, slices.Collect(maps.Keys(addrs)), func(addr string) error { // none fails
+		_ = inParallel(slices.Collect(maps.Keys(addrs)), func(addr string) error { // none fails
 			if !c.congested(ctx, c.link(addr)) {
 				c.intake.giveUp(addr, now)
 			}

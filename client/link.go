@@ -134,26 +134,13 @@ func (c *Client) probe(ctx context.Context, l *link) (silent bool) {
 	return errors.Is(c.heartbeatTo(ctx, l), context.DeadlineExceeded) && l.silent.Load()
 }
 
-// callsAtOnce bounds the goroutines of inParallel.
-const callsAtOnce = 64
-
 // inParallel calls f for each item, and joins the errors.
-func inParallel[T any](ctx context.Context, items []T, f func(T) error) error {
+func inParallel[T any](items []T, f func(T) error) error {
 	if len(items) == 1 {
 		return f(items[0])
 	}
 	errs := make([]error, len(items))
-	var next atomic.Int64
-	g := run.New(ctx, "client")
-	for range min(len(items), callsAtOnce) {
-		g.Go("call", func(context.Context) error {
-			for i := int(next.Add(1)) - 1; i < len(items); i = int(next.Add(1)) - 1 {
-				errs[i] = f(items[i])
-			}
-			return nil
-		})
-	}
-	_ = g.Wait() // the errors are in errs
+	run.Each(len(items), func(i int) { errs[i] = f(items[i]) })
 	return summarize(errs)
 }
 
@@ -186,13 +173,13 @@ func eachBroker(ctx context.Context, queues []MessageQueue, f func(brokerName st
 		}
 		byName[q.BrokerName] = append(byName[q.BrokerName], q)
 	}
-	return inParallel(ctx, names, func(name string) error { return f(name, byName[name]) })
+	return inParallel(names, func(name string) error { return f(name, byName[name]) })
 }
 
 // everyQueue calls f for each queue, side by side.
 func everyQueue(ctx context.Context, queues []MessageQueue, f func(context.Context, MessageQueue) error) error {
 	return eachBroker(ctx, queues, func(_ string, queues []MessageQueue) error {
-		return inParallel(ctx, queues, func(q MessageQueue) error { return f(ctx, q) })
+		return inParallel(queues, func(q MessageQueue) error { return f(ctx, q) })
 	})
 }
 

@@ -149,7 +149,7 @@ func (s *brokerOffsets) persist(ctx context.Context, surely bool, queues ...Mess
 		}
 
 		offsets := s.pick(true, own)
-		return inParallel(ctx, slices.Collect(maps.Keys(offsets)), func(q MessageQueue) error {
+		return inParallel(slices.Collect(maps.Keys(offsets)), func(q MessageQueue) error {
 			if err := s.c.CommitOffset(ctx, s.group, q, offsets[q]); err != nil {
 				s.again(q)
 				return fmt.Errorf("commit of %s at %d: %w", q, offsets[q], err)

@@ -176,7 +176,7 @@ func (p *PullConsumer) Assign(ctx context.Context, queues ...MessageQueue) error
 
 	ctx, cancel := p.c.bounded(ctx)
 	defer cancel()
-	err := inParallel(ctx, queues, func(q MessageQueue) error {
+	err := inParallel(queues, func(q MessageQueue) error {
 		_, err := p.c.route(ctx, q.Topic)
 		return err
 	})
@@ -189,7 +189,7 @@ func (p *PullConsumer) Assign(ctx context.Context, queues ...MessageQueue) error
 		return err
 	}
 	defer p.balancing.leave()
-	_ = inParallel(ctx, queues, func(q MessageQueue) error { // none fails
+	_ = inParallel(queues, func(q MessageQueue) error { // none fails
 		if !p.opt.ManualCommit && p.starts.open(q.Topic) {
 			p.starts.fix(ctx, q.Topic)
 		}
@@ -586,7 +586,7 @@ func (p *PullConsumer) setQueues(
 		}
 		delete(wanted, q)
 	}
-	return inParallel(ctx, []func() error{
+	return inParallel([]func() error{
 		func() error { p.drop(ctx, dropped); return nil },
 		func() error { return p.take(ctx, slices.Collect(maps.Keys(wanted)), sub) },
 	}, func(step func() error) error { return step() })

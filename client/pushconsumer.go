@@ -253,7 +253,7 @@ func (p *PushConsumer) launch() error {
 // join registers the consumer at the brokers, and fixes its positions.
 func (p *PushConsumer) join(ctx context.Context) error {
 	topics := p.topics()
-	err := inParallel(ctx, topics, func(topic string) error {
+	err := inParallel(topics, func(topic string) error {
 		_, err := p.c.route(ctx, topic)
 		if !errors.Is(err, ErrNoRoute) {
 			return err
@@ -271,7 +271,7 @@ func (p *PushConsumer) join(ctx context.Context) error {
 	}
 	topics = slices.DeleteFunc(topics, func(topic string) bool { return !p.starts.open(topic) })
 	p.c.heartbeat(ctx)
-	return inParallel(ctx, topics, func(topic string) error {
+	return inParallel(topics, func(topic string) error {
 		p.starts.fix(ctx, topic)
 		return nil
 	})
@@ -295,7 +295,7 @@ func (c *Client) checkExpressions(ctx context.Context, group string, subs []*sub
 		})
 		// The first broker that responds decides.
 		round, enough := context.WithCancelCause(ctx)
-		err := inParallel(ctx, r.data.BrokerDatas, func(b protocol.BrokerData) error {
+		err := inParallel(r.data.BrokerDatas, func(b protocol.BrokerData) error {
 			addr, _ := c.routes.replica(b.BrokerName, protocol.MasterID)
 			resp, err := c.call(round, addr, codec.RequestCheckClientConfig, nil, body)
 			if resp != nil {

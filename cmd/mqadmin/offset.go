@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"rmq/client"
+	"rmq/internal/base/run"
 	"rmq/remoting/protocol"
 )
 
@@ -201,7 +202,7 @@ func resetOffsetByTimeOld(f *flags) action {
 
 		queues := sortedQueues(stats.OffsetTable)
 		rows := make([]rollbackRow, len(queues))
-		done, err := together(ctx, len(queues), func(ctx context.Context, i int) (err error) {
+		done, err := run.UntilError(len(queues), func(i int) (err error) {
 			q, r := queues[i], &rows[i]
 			o := stats.OffsetTable[q]
 			*r = rollbackRow{

@@ -11,6 +11,7 @@ import (
 
 	"rmq/cmd/internal/yamldocs"
 	"rmq/internal/base/config"
+	"rmq/internal/base/run"
 	"rmq/internal/wire/acl"
 	"rmq/internal/wire/codec"
 )
@@ -129,7 +130,7 @@ func importACL(f *flags) action {
 			if err := checkExisting(ctx, t, addr, users); err != nil {
 				return err
 			}
-			_, err := together(ctx, len(users), func(ctx context.Context, i int) error {
+			_, err := run.UntilError(len(users), func(i int) error {
 				u := users[i]
 				userHeader := &codec.UserHeader{Username: u.Username}
 				err := t.ask(ctx, addr, codec.RequestAuthCreateUser, userHeader, &u, nil)

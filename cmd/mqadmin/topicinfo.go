@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"rmq/client"
+	"rmq/internal/base/run"
 	"rmq/internal/front/diagnose"
 	"rmq/internal/wire/codec"
 	"rmq/message"
@@ -100,7 +101,7 @@ func eachTopic[T any](
 	topics := slices.Sorted(maps.Keys(at))
 
 	rows := make([][]T, len(topics))
-	done, err := together(ctx, len(topics), func(ctx context.Context, i int) (err error) {
+	done, err := run.UntilError(len(topics), func(i int) (err error) {
 		rows[i], err = f(ctx, topics[i], at[topics[i]])
 		return err
 	})

@@ -4,43 +4,24 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
 
 	"rmq/client"
 	"rmq/internal/base/run"
 	"rmq/internal/wire/codec"
 )
 
-// atOnce bounds the requests that one call of [Each] has under way.
-const atOnce = 64
-
 // Each calls f for 0 to n-1, for many at once, and joins the errors in that order. A panic of f is an error: the
 // console only looks at a cluster, and must not end the broker that it runs in.
 func Each(ctx context.Context, n int, f func(ctx context.Context, i int) error) error {
 	errs := make([]error, n)
-	call := func(ctx context.Context, i int) (err error) {
+	run.Each(n, func(i int) {
 		defer func() {
 			if v := recover(); v != nil {
-				err = fmt.Errorf("BUG: %v", v)
+				errs[i] = fmt.Errorf("BUG: %v", v)
 			}
 		}()
-		return f(ctx, i)
-	}
-
-	var next atomic.Int64
-	round := run.New(ctx, "overview")
-	for range min(atOnce, n) {
-		round.Go("ask", func(ctx context.Context) error {
-			for {
-				i := int(next.Add(1)) - 1
-				if i >= n {
-					return nil
-				}
-				errs[i] = call(ctx, i)
-			}
-		})
-	}
-	_ = round.Wait() // the errors are in errs
+		errs[i] = f(ctx, i)
+	})
 	return errors.Join(errs...)
 }
 

@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 
+	"rmq/internal/base/run"
 	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
 	"rmq/message"
@@ -100,7 +101,7 @@ func (s *Server) AckMessage(ctx context.Context, req *v2.AckMessageRequest) (*v2
 		resp.Entries[i] = &v2.AckMessageResultEntry{MessageId: e.MessageId, ReceiptHandle: e.ReceiptHandle, Status: statusOK}
 	}
 	if !accepted {
-		together(len(resp.Entries), func(i int) { resp.Entries[i].Status = s.ack(ctx, c, group, topic, resp.Entries[i].ReceiptHandle) })
+		run.Each(len(resp.Entries), func(i int) { resp.Entries[i].Status = s.ack(ctx, c, group, topic, resp.Entries[i].ReceiptHandle) })
 	}
 	for _, e := range resp.Entries {
 		st := e.Status

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"io"
 	"runtime/debug"
-	"sync"
-	"sync/atomic"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -109,34 +107,6 @@ func (s *Server) serve(method *grpc.StreamDesc, stream grpc.ServerStream) (err e
 		return c.SendMsg(&v2.HeartbeatResponse{Status: no.status})
 	}
 	return err
-}
-
-// mostTogether bounds the requests that one call has under way.
-const mostTogether = 64
-
-// together calls f for 0 to n-1 concurrently, so that the requests of one call share their syncs. A panic is the caller's.
-func together(n int, f func(i int)) {
-	var next atomic.Int64
-	var failed atomic.Pointer[any]
-	work := func() {
-		defer func() {
-			if p := recover(); p != nil {
-				failed.Store(&p)
-			}
-		}()
-		for i := int(next.Add(1)); i <= n; i = int(next.Add(1)) {
-			f(i - 1)
-		}
-	}
-	var others sync.WaitGroup
-	for range min(n, mostTogether) - 1 {
-		others.Go(work)
-	}
-	work()
-	others.Wait()
-	if p := failed.Load(); p != nil {
-		panic(*p)
-	}
 }
 
 // recovered turns a panic into the error of a call, unless it is a remoting.Fatal. It must be deferred.

@@ -16,6 +16,7 @@ import (
 
 	"rmq/auth"
 	"rmq/internal/base/memory"
+	"rmq/internal/base/run"
 	"rmq/internal/wire/acl"
 	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
@@ -205,7 +206,7 @@ func (c *client) leave(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), answerTime)
 	defer cancel()
-	together(len(links), func(i int) {
+	run.Each(len(links), func(i int) {
 		req := codec.NewRequest(codec.RequestUnregisterClient)
 		codec.EncodeExt(req, codec.UnregisterClientHeader{ClientID: c.id, ConsumerGroup: group})
 		req.AddBool(codec.ExtRelease, true)

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"rmq/internal/base/run"
 	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
 	"rmq/message"
@@ -135,7 +136,7 @@ func (r *receiving) giveBack(resp *codec.Command) {
 	r.c.s.group.TryGo("give back", func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, graceTime)
 		defer cancel()
-		together(len(requests), func(i int) {
+		run.Each(len(requests), func(i int) {
 			if _, err := r.c.call(ctx, addr, requests[i]); err != nil {
 				r.c.s.log.Debug("a message of a client that has gone comes again after its invisible time",
 					"group", r.group, "err", err)

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"rmq/internal/base/run"
 	"rmq/internal/broker/core/names"
 	v2 "rmq/internal/wire/v2"
 	"rmq/message"
@@ -74,7 +75,7 @@ func (s *Server) sendMany(ctx context.Context, c *client, r *route, topic string
 
 	entries := make([]*v2.SendResultEntry, len(all))
 	lanes := lanesOf(all)
-	together(len(lanes), func(n int) {
+	run.Each(len(lanes), func(n int) {
 		var failed *v2.Status
 		for lane, r := lanes[n], r; len(lane) > 0; {
 			batch := nextBatch(all, lane, bytes)

@@ -9,8 +9,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"strconv"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"rmq/client"
@@ -176,21 +174,13 @@ func (b *broker) await(what string, done func() bool) {
 	}
 }
 
-// parallel calls f with 0 to n-1, from 64 goroutines.
+// parallel calls f with 0 to n-1, for many at once.
 func (b *broker) parallel(n int, f func(i int) error) {
-	var next atomic.Int64
-	var all sync.WaitGroup
-	for range 64 {
-		all.Go(func() {
-			for {
-				i := int(next.Add(1)) - 1
-				if i >= n || !b.ok(f(i)) {
-					return
-				}
-			}
-		})
-	}
-	all.Wait()
+	run.Each(n, func(i int) {
+		if b.ctx.Err() == nil {
+			b.ok(f(i))
+		}
+	})
 }
 
 // makeTopic returns when the name server has the topic. Before that, a producer would borrow the queues of another.

@@ -47,7 +47,9 @@ type row struct {
 
 // excess returns how much faster than its work the cost of a call grows. Costs below a floor are noise.
 func (r *row) excess() float64 {
-	grows := func(small, large, floor int64) float64 { return float64(max(large, floor)) / float64(max(small, floor)) }
+	grows := func(small, large, floor int64) float64 {
+		return float64(max(large, floor)) / float64(max(small, floor))
+	}
 	cpu := grows(int64(r.small.cpu), int64(r.large.cpu), int64(2*time.Millisecond)) / float64(r.work)
 	bytes := grows(r.small.bytes, r.large.bytes, 256<<10) / float64(r.work)
 	return max(cpu, bytes, grows(r.small.syncs, r.large.syncs, 10)) // many changes can share their syncs

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -282,6 +283,26 @@ func TestRegisterNames(t *testing.T) {
 	perm := n.topics["SELF_TEST_TOPIC"].Perm
 	n.mu.Unlock()
 	require.EqualValues(t, protocol.PermRead, perm)
+}
+
+// A name server is missing while its name has no address, so the broker is not ready.
+func TestUnresolvedNameServerIsMissing(t *testing.T) {
+	b := startBroker(t, Options{Settings: settings(t, t.TempDir())})
+	conf := *b.env.Conf()
+	conf.NamesrvAddr = []string{"names.test:9876"}
+	unknown := errors.New("no such host")
+	r := &register.Registrar{
+		Conf:   func() *Config { return &conf },
+		Log:    b.env.Log,
+		Lookup: func(context.Context, string) ([]string, error) { return nil, unknown },
+	}
+	missing := func() int { known, all := r.Registered(); return all - known }
+	require.Equal(t, 1, missing(), "before the first look-up")
+
+	require.NoError(t, r.Start(t.Context()))
+	defer func() { require.NoError(t, r.Stop(context.Background())) }()
+	require.Eventually(t, func() bool { return errors.Is(r.Failure(), unknown) }, eventually, time.Millisecond)
+	require.Equal(t, 1, missing(), "after a failed look-up")
 }
 
 // A topic that is created before the first registration has begun is registered before its first message is answered.

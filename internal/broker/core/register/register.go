@@ -88,6 +88,7 @@ type Registrar struct {
 	targets map[string]*nameServer // by ip:port
 	started time.Time              // when start was called
 	listed  bool                   // the names have been resolved once, so targets is complete
+	unknown error                  // of the last look-up that has failed
 	change  int64                  // number of the last change
 	told    chan struct{}          // closed and replaced when a registration has succeeded or failed
 }
@@ -255,6 +256,7 @@ func (r *Registrar) resolveOne(ctx context.Context, addr string) (addrs []string
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.unknown = fmt.Errorf("%s: %w", addr, err)
 	return slices.Collect(maps.Keys(r.targets)), false
 }
 
@@ -712,6 +714,9 @@ func (r *Registrar) Changed(ctx context.Context, topics []*protocol.TopicConfig)
 func (r *Registrar) Failure() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if len(r.targets) == 0 {
+		return r.unknown
+	}
 	for _, t := range r.targets {
 		if !t.registered && t.failure != nil {
 			return fmt.Errorf("%s: %w", t.addr, t.failure)
@@ -724,6 +729,10 @@ func (r *Registrar) Failure() error {
 func (r *Registrar) Registered() (known, all int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if len(r.targets) == 0 {
+		// No name has been resolved yet. With 0 of 0 the broker would count as ready, although no client finds it.
+		return 0, len(r.Conf().NamesrvAddr)
+	}
 	for _, t := range r.targets {
 		if t.registered {
 			known++

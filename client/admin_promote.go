@@ -86,7 +86,9 @@ func (a *Admin) describeSwitchOver(ctx context.Context, addr string, r *protocol
 		return fmt.Errorf("%s has switched over, but: %w", r.Master, err)
 	}
 	for _, e := range epochs.EpochList {
-		r.Epoch, r.End, r.LastSeen = e.Epoch, e.StartOffset, e.StartOffset
+		r.Epoch = e.Epoch
+		r.End = e.StartOffset
+		r.LastSeen = e.StartOffset
 	}
 	return nil
 }

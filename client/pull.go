@@ -199,7 +199,9 @@ func (c *Client) sendPull(
 	req := pullCommands.Get().(*codec.Command)
 	defer pullCommands.Put(req)
 	req.Reset()
-	req.Code, req.Language, req.Version = int32(codec.RequestPullMessage), codec.Go, codec.Version
+	req.Code = int32(codec.RequestPullMessage)
+	req.Language = codec.Go
+	req.Version = codec.Version
 	req.Serialize = c.opt.Serialize
 	req.Add("consumerGroup", r.group)
 	req.Add("topic", r.queue.Topic)

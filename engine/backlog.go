@@ -68,7 +68,8 @@ func positionFrom(q *queue.ConsumeQueue, offset int64) (int64, error) {
 func (s *Store) uncommitted(yield func(Backlog) bool) {
 	c := &s.consumers
 	c.mu.Lock()
-	offsets, err := maps.Clone(c.offsets), c.err
+	offsets := maps.Clone(c.offsets)
+	err := c.err
 	c.mu.Unlock()
 	if err != nil {
 		yield(Backlog{Reader: fmt.Sprintf("the consumers, whose offsets cannot be read (%v)", err)})

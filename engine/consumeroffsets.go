@@ -98,7 +98,8 @@ func (s *Store) replaceConsumers(offsets consumerOffsets) error {
 	if err := offsets.save(s.o.FS, s.o.Dir, id); err != nil {
 		return s.o.spaceFor(err)
 	}
-	c.offsets, c.journal.id = offsets, id
+	c.offsets = offsets
+	c.journal.id = id
 	_ = s.o.FS.Remove(path.Join(s.o.Dir, consumerJournalName)) // if it stays, its lines have another id
 	return nil
 }

@@ -95,7 +95,8 @@ func (d *declared) applyTopics(ctx context.Context, t *tool, addr string, here *
 		old := has.TopicConfigTable[topic.Name]
 		c := *cmp.Or(old, protocol.NewTopicConfig(topic.Name, usualQueues))
 		if topic.Queues != nil {
-			c.WriteQueueNums, c.ReadQueueNums = int32(*topic.Queues), int32(*topic.Queues)
+			c.WriteQueueNums = int32(*topic.Queues)
+			c.ReadQueueNums = int32(*topic.Queues)
 		}
 		if before := here.Topics[topic.Name]; before != nil {
 			c.ReadQueueNums = max(c.ReadQueueNums, before.ReadQueueNums) // fewer would hide the messages in the others

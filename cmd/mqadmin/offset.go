@@ -203,7 +203,8 @@ func resetOffsetByTimeOld(f *flags) action {
 		queues := sortedQueues(stats.OffsetTable)
 		rows := make([]rollbackRow, len(queues))
 		done, err := run.UntilError(len(queues), func(i int) (err error) {
-			q, r := queues[i], &rows[i]
+			q := queues[i]
+			r := &rows[i]
 			o := stats.OffsetTable[q]
 			*r = rollbackRow{
 				Broker:   q.BrokerName,

@@ -86,10 +86,12 @@ Without --driver, brokers of rmq get each of --events under a load that goes on,
 
 // run is the command failover.
 func (f *failoverFlags) run(ctx context.Context, stdout, stderr io.Writer) error {
-	defaults, events := nearlyIdle, cmp.Or(f.events, results.FaultKill)
+	defaults := nearlyIdle
+	events := cmp.Or(f.events, results.FaultKill)
 	f.publish.section = failoverSection
 	if f.text("driver") == "" {
-		defaults, events = underLoad, cmp.Or(f.events, usualEvents)
+		defaults = underLoad
+		events = cmp.Or(f.events, usualEvents)
 		f.publish.section = sickFailoverSection
 		if slices.ContainsFunc(strings.Split(events, ","), func(e string) bool { return !factor.FaultNamed(e).Sick }) {
 			f.publish.section = loadedFailoverSection

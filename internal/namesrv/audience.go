@@ -28,7 +28,8 @@ func (n *NameServer) admitHost(from netip.Addr) error {
 	if n.audience != nil {
 		more := n.audience()
 		p.NoPrivate = p.NoPrivate && more.NoPrivate
-		p.Networks, p.Hosts = append(p.Networks, more.Networks...), more.Hosts
+		p.Networks = append(p.Networks, more.Networks...)
+		p.Hosts = more.Hosts
 	}
 	return p.Check(from)
 }

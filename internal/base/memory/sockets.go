@@ -82,7 +82,9 @@ func (s *Socket) fit(burst bool) {
 	if s.closed {
 		return
 	}
-	now, all, share := time.Now(), &s.b.sockets, s.b.Limit.Of(Sockets)
+	now := time.Now()
+	all := &s.b.sockets
+	share := s.b.Limit.Of(Sockets)
 	part := min(max(share/all.open.Load(), leastSocket), mostSocket)
 	if part < s.part || part >= 4*s.part {
 		s.part = 1 << (bits.Len64(uint64(part)) - 1)

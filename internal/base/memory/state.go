@@ -115,7 +115,8 @@ func (b *Budget) room(k kind) int64 {
 	if b.Limit == 0 {
 		return math.MaxInt64
 	}
-	share, s := b.Limit.Of(State), b.State()
+	share := b.Limit.Of(State)
+	s := b.State()
 	switch k {
 	case client:
 		return max(share-s.Lasting, share/8) - s.Clients

@@ -53,7 +53,8 @@ func UntilError(n int, f func(i int) error) (done int, err error) {
 			mu.Lock()
 			defer mu.Unlock()
 			if i < done {
-				done, err = i, e
+				done = i
+				err = e
 			}
 		}
 	})

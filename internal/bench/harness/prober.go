@@ -56,9 +56,11 @@ func (f *faultRun) timeClients(ctx context.Context, from int64) (outage int64, e
 			effect.Latency = nextack.UnderSickLeader(before[i], p.sends, int64(onset))
 		}
 		// An outage counts even if ctx has ended within the onset.
-		outage, err = nextack.After(p.sends, until, late), p.err
+		outage = nextack.After(p.sends, until, late)
+		err = p.err
 		if outage != nextack.Never {
-			effect.OutageS, err = new(seconds(outage)), nil
+			effect.OutageS = new(seconds(outage))
+			err = nil
 		}
 		if i == 0 {
 			f.result.Latency = effect.Latency

@@ -390,7 +390,8 @@ func appendProperties(props message.Properties, topic string, m *v2.Message) mes
 func sendRequest(topic string, queue int32, batch ...*v2.Message) *codec.Command {
 	const usualBytes = 256 // stays on the stack
 	props := make(message.Properties, 0, usualBytes)
-	p, body := batch[0].SystemProperties, batch[0].Body
+	p := batch[0].SystemProperties
+	body := batch[0].Body
 	if len(batch) == 1 {
 		props = appendProperties(props, topic, batch[0])
 	} else {

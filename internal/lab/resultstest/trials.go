@@ -16,7 +16,8 @@ func WriteTrials(dir string, m results.Manifest, flush string, trials map[string
 	var cells []results.Cell
 	for _, driver := range slices.Sorted(maps.Keys(trials)) {
 		c := Matrix([]string{flush}, []int{1}, []int{64})[0].With(map[string]string{results.FactorFault: kind})
-		c.Driver, c.Rate = driver, "100"
+		c.Driver = driver
+		c.Rate = "100"
 		cells = append(cells, c)
 	}
 	st, err := Write(dir, Options{Cells: cells, Reps: len(trials[cells[0].Driver]), Edit: func(r *results.Rep) {
@@ -32,6 +33,8 @@ func WriteTrials(dir string, m results.Manifest, flush string, trials map[string
 	if err != nil {
 		return err
 	}
-	written.Tool, written.Seed, written.Command = m.Tool, m.Seed, m.Command
+	written.Tool = m.Tool
+	written.Seed = m.Seed
+	written.Command = m.Command
 	return st.WriteManifest(written)
 }

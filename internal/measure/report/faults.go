@@ -129,7 +129,8 @@ func (r *Renderer) faultsPage(title, lead string) *page.Block {
 		said = appendNew(said, "not measured: "+a.Why)
 	}
 	faults := r.faultBlock()
-	faults.Title, faults.Lead = title, lead
+	faults.Title = title
+	faults.Lead = lead
 	return page.Group("", page.Plain(r.FaultHeadline()), faults, page.Plain(r.cutMethod()), page.ListOf("- ", appendNew(said, r.warnings()...)))
 }
 

@@ -146,7 +146,8 @@ func withAdded(dir string, runs []*Run) ([]*Run, error) {
 // giveWay drops the cells that a later run has measured again. Whether the whole is complete is then up to that run.
 func (r *Run) giveWay(later *Run) {
 	m := r.Manifest
-	m.Complete, m.Reason = true, ""
+	m.Complete = true
+	m.Reason = ""
 	replaced := func(c Cell) bool {
 		return slices.ContainsFunc(later.Cells, func(again *CellRuns) bool { return len(again.Reps) > 0 && again.Cell.ID() == c.ID() })
 	}

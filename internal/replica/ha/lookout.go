@@ -166,7 +166,8 @@ func (l *lookout) judge(g *sighting, starting bool) (*role.Master, *rival, error
 	if !emptied && g.Group != me.Group || g.empty() && !g.leads() {
 		return nil, nil, nil // another log: the registration reports it if that has a master too
 	}
-	own, other := me.Epochs.Last(), g.Epochs.Last()
+	own := me.Epochs.Last()
+	other := g.Epochs.Last()
 	twin := g.leads() && era(own) == era(other)
 	newer := g.leads() && era(other) > era(own)
 	if starting {
@@ -214,7 +215,8 @@ func (l *lookout) judge(g *sighting, starting bool) (*role.Master, *rival, error
 func (l *lookout) continues(ctx context.Context, wait time.Duration) *rival {
 	s := l.s
 	s.mu.Lock()
-	last, places := s.rec.Epochs.newest(), s.rec.Places
+	last := s.rec.Epochs.newest()
+	places := s.rec.Places
 	s.mu.Unlock()
 	if l.granted || last.Run == "" {
 		return nil

@@ -152,7 +152,8 @@ func (p *promotion) prepare() error {
 		return err
 	}
 	// A log that is idle does not show a disk that hangs or is full.
-	disk, probe := s.o.Engine.FS, recordPath(s.o.Engine.Dir)+".probe"
+	disk := s.o.Engine.FS
+	probe := recordPath(s.o.Engine.Dir) + ".probe"
 	if err := vfs.WriteSynced(disk, probe, os.O_TRUNC, vfs.FileMode, []byte("\n")); err != nil {
 		return fmt.Errorf("not promoted: %w", err)
 	}
@@ -178,7 +179,9 @@ const contactWait = 500 * time.Millisecond
 func (p *promotion) runningRival() error {
 	s := p.s
 	s.mu.Lock()
-	before, group, stock := s.lastSeen, s.rec.Group, s.mStock
+	before := s.lastSeen
+	group := s.rec.Group
+	stock := s.mStock
 	successor := s.rec.Successor
 	s.mu.Unlock()
 	if stock {
@@ -225,7 +228,8 @@ func (p *promotion) incomplete() error {
 
 // check performs [role.CheckLoss], and leaves a log that ends with a whole record. The caller holds applying.
 func (p *promotion) check() error {
-	s, ctx := p.s, p.ctx
+	s := p.s
+	ctx := p.ctx
 	// Readers see the log to its end once this node leads, and what its master acked survives a power cut of this node.
 	if err := cmp.Or(s.Flush(ctx), ctx.Err()); err != nil {
 		return err

@@ -111,7 +111,8 @@ func NewServer(ctx context.Context, o ServerOptions) (*Server, error) {
 	}
 	if o.Memory == nil {
 		o.Memory = memory.NewBudget(0, nil, nil)
-		o.Memory.In, o.Memory.Out = memory.NewFlow(o.MaxReading, nil), memory.NewFlow(o.MaxUnsentAll, nil)
+		o.Memory.In = memory.NewFlow(o.MaxReading, nil)
+		o.Memory.Out = memory.NewFlow(o.MaxUnsentAll, nil)
 	}
 	s := &Server{ep: endpoint{handler: o.Handler, log: o.Logger, limits: limits{
 		maxFrame:    o.MaxFrameBytes,

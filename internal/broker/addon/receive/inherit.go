@@ -295,7 +295,9 @@ func (h *Inheritance) original(topic string, retry *message.Record) (id int32, o
 			// The index also has the messages of an earlier topic of this name.
 			entries, _ := h.Svc.store.Backend.Entries(topic, m.QueueID, m.QueueOffset, 1)
 			if same && len(entries) == 1 && entries[0].Offset == pos {
-				id, offset, ok = m.QueueID, m.QueueOffset, true
+				id = m.QueueID
+				offset = m.QueueOffset
+				ok = true
 			}
 			return nil
 		})

@@ -54,7 +54,8 @@ func (s *PopState) note(c *remoting.Conn, queues []*pop.Queue, taken int64) {
 // doubt is called when a connection has ended, because the client may not have received the newest answers.
 func (s *PopState) doubt(cs *popConn) {
 	cs.Mu.Lock()
-	recent, left := cs.Pops, cs.left
+	recent := cs.Pops
+	left := cs.left
 	cs.Pops = nil
 	cs.Mu.Unlock()
 

@@ -160,7 +160,8 @@ func (svc *Service) Conditions() []health.Condition {
 	case taken >= share-share/4:
 		kind = health.MemoryLow
 	case svc.heap.Load() >= share+b.Limit.Of(memory.Garbage)/2 && b.Limit > 0:
-		kind, taken = health.MemoryLow, svc.heap.Load()
+		kind = health.MemoryLow
+		taken = svc.heap.Load()
 	default:
 		return nil
 	}

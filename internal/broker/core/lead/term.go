@@ -38,7 +38,8 @@ func (l *Lead) Term() *Term { return l.term.Load() }
 // Fence returns an error unless the log still leads in the epoch of the current term. An append that a lost lead has left in
 // doubt may be in the log, and the work of a term looks there only when it begins.
 func (l *Lead) Fence() error {
-	t, now := l.Term(), l.LogRole()
+	t := l.Term()
+	now := l.LogRole()
 	switch {
 	case now.Mode.Plugin():
 		return nil // a mode of a user's own need not report a new epoch

@@ -54,7 +54,8 @@ func (svc *Service) WaitsAtCorruption() string {
 
 // scrubStatus describes the scrubber and the corruption so far.
 func (svc *Service) scrubStatus() (st codec.ScrubStatus, read int64) {
-	scrub, stats := svc.store.ScrubStatus(), svc.store.Stats()
+	scrub := svc.store.ScrubStatus()
+	stats := svc.store.Stats()
 	cycle := func(c engine.ScrubCycle) codec.ScrubCycle {
 		if c.Began.IsZero() {
 			return codec.ScrubCycle{}

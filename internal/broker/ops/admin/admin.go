@@ -139,7 +139,8 @@ func (svc *Service) clientRoutes(m *rpc.Mux) {
 func (svc *Service) userRoutes(m *rpc.Mux) {
 	get := rpc.Handle(svc.answerUsers)
 	change := svc.copiedFromMaster(m.Relayed(get)) // tools send changes to every node of a cluster
-	mayGet, mayChange := acl.Cluster(acl.Get), acl.SuperUser
+	mayGet := acl.Cluster(acl.Get)
+	mayChange := acl.SuperUser
 	admin := m.Family(rpc.FamilyAdmin)
 	admin(codec.RequestAuthCreateUser, mayChange, change)
 	admin(codec.RequestAuthUpdateUser, mayChange, change)

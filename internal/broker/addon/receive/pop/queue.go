@@ -244,7 +244,9 @@ func (q *Queue) Release(client string, due int64) bool {
 	var released []*message
 	for i := range q.open {
 		if m := &q.open[i]; m.invisible() && m.holder == h {
-			m.holder, m.doubted, m.due = nobody, false, due
+			m.holder = nobody
+			m.doubted = false
+			m.due = due
 			m.uncount()
 			q.date(m)
 			released = append(released, m)

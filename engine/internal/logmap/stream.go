@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"rmq/internal/base/run"
 	"rmq/internal/base/vfs"
 )
 
@@ -40,9 +41,7 @@ func (c *Cache) prefetch(w *window, pos int64) {
 		}
 		select {
 		case prefetches <- struct{}{}:
-			if !c.Group.TryGo("prefetch", func(context.Context) error { w.load(step); return nil }) {
-				<-prefetches
-			}
+			w.startLoad(c.Group, step)
 		default:
 			asked.Store(0)
 			return
@@ -50,10 +49,17 @@ func (c *Cache) prefetch(w *window, pos int64) {
 	}
 }
 
-func (w *window) load(step vfs.Extent) {
-	defer func() { <-prefetches }()
-	if w.enter() {
-		defer w.leave()
-		_ = w.view.Load([]vfs.Extent{step}) // the reader meets the same fault
+// startLoad loads step in the background, and then frees its place in prefetches.
+func (w *window) startLoad(g *run.Group, step vfs.Extent) {
+	started := g.TryGo("prefetch", func(context.Context) error {
+		defer func() { <-prefetches }()
+		if w.enter() {
+			defer w.leave()
+			_ = w.view.Load([]vfs.Extent{step}) // the reader meets the same fault
+		}
+		return nil
+	})
+	if !started {
+		<-prefetches
 	}
 }

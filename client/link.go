@@ -164,7 +164,7 @@ func (s summary) Error() string {
 func (s summary) Unwrap() []error { return s }
 
 // eachBroker calls f with the queues of each broker, side by side.
-func eachBroker(ctx context.Context, queues []MessageQueue, f func(brokerName string, queues []MessageQueue) error) error {
+func eachBroker(queues []MessageQueue, f func(brokerName string, queues []MessageQueue) error) error {
 	var names []string
 	byName := map[string][]MessageQueue{}
 	for _, q := range queues {
@@ -178,7 +178,7 @@ func eachBroker(ctx context.Context, queues []MessageQueue, f func(brokerName st
 
 // everyQueue calls f for each queue, side by side.
 func everyQueue(ctx context.Context, queues []MessageQueue, f func(context.Context, MessageQueue) error) error {
-	return eachBroker(ctx, queues, func(_ string, queues []MessageQueue) error {
+	return eachBroker(queues, func(_ string, queues []MessageQueue) error {
 		return inParallel(queues, func(q MessageQueue) error { return f(ctx, q) })
 	})
 }

@@ -128,7 +128,7 @@ func (s *brokerOffsets) read(ctx context.Context, q MessageQueue) (int64, error)
 func (s *brokerOffsets) persist(ctx context.Context, surely bool, queues ...MessageQueue) error {
 	ctx, cancel := s.c.bounded(ctx)
 	defer cancel()
-	return eachBroker(ctx, queues, func(broker string, own []MessageQueue) error {
+	return eachBroker(queues, func(broker string, own []MessageQueue) error {
 		// A silent broker gets its offsets without a wait, so that a program can go on with the other brokers.
 		skip := len(own) < len(queues) && s.c.isSilent(broker)
 		if addr, _ := s.c.routes.replica(broker, protocol.MasterID); skip && s.c.warmConn(addr) == nil {

@@ -154,7 +154,7 @@ func (p *PushConsumer) keepLocks(ctx context.Context) error {
 // lock locks queues at their brokers, and returns those that this client may now consume alone.
 func (c *Client) lock(ctx context.Context, group string, queues []MessageQueue) (locked []MessageQueue) {
 	var mu sync.Mutex
-	err := eachBroker(ctx, queues, func(_ string, queues []MessageQueue) error {
+	err := eachBroker(queues, func(_ string, queues []MessageQueue) error {
 		got, err := decode[codec.LockBatchResponseBody](c.callLocks(ctx, codec.RequestLockBatchMQ, group, queues))
 		if err == nil {
 			mu.Lock()
@@ -172,7 +172,7 @@ func (c *Client) lock(ctx context.Context, group string, queues []MessageQueue) 
 // unlock releases the locks of queues, and returns those whose broker has not answered.
 func (c *Client) unlock(ctx context.Context, group string, queues []MessageQueue) (left []MessageQueue) {
 	var mu sync.Mutex
-	err := eachBroker(ctx, queues, func(_ string, queues []MessageQueue) error {
+	err := eachBroker(queues, func(_ string, queues []MessageQueue) error {
 		_, err := c.callLocks(ctx, codec.RequestUnlockBatchMQ, group, queues)
 		if err != nil {
 			mu.Lock()

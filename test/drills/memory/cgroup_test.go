@@ -68,7 +68,7 @@ func (g cgroup) pinned(pid int) map[string]float64 {
 	// Version 1 charges no sockets, and does not tell which of the kernel's memory is a cache.
 	status := figures(fmt.Sprintf("/proc/%d/status", pid))
 	const threadBytes, descriptorBytes = 24 * kb, 4 * kb
-	out, _ := exec.Command("ss", "-tmnpHO").Output() //nolint:noctx // it ends at once
+	out, _ := exec.Command("ss", "-tmnpHO").Output()
 	var sockets, open float64
 	for _, f := range regexp.MustCompile(fmt.Sprintf(`pid=%d,.*skmem:\(r(\d+),.*,f(\d+),w(\d+),`, pid)).FindAllStringSubmatch(string(out), -1) {
 		open++

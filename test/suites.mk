@@ -51,9 +51,10 @@ suite-plain: go-version #: engine and broker on Linux, with the files and socket
 	$(GO) test $(GOFLAGS_TEST) -tags plain ./internal/base/vfs/... ./internal/server/certs ./engine ./engine/internal/... \
 		./engine/storetool ./internal/wire/remoting ./internal/broker ./internal/measure/sockets $(ARGS)
 
-suite-models: go-version #: longer runs of the models of engine, timers and transactions
-	RMQ_TESTS=full RAPID_CHECKS=$(or $(ROUNDS),2000) $(GO) test -count=1 -timeout 0 -run 'Model|Metamorphic' \
-		./engine ./engine/internal/... ./internal/broker/addon/delay/timer ./internal/broker/addon/txn/transaction $(ARGS)
+suite-models: go-version #: longer runs of the models of engine, timers, transactions and a pair
+	RMQ_TESTS=full RAPID_CHECKS=$(or $(ROUNDS),2000) $(GO) test -count=1 -timeout 0 -run 'Model|Metamorphic|^TestSearch$$' \
+		./engine ./engine/internal/... ./internal/broker/addon/delay/timer ./internal/broker/addon/txn/transaction \
+		./internal/replica/ha/internal/role $(ARGS)
 
 suite-crash: go-version #: the engine under SIGKILL, a power cut at every I/O call, and a failure of every call
 	$(call suite-test,100) -run 'PowerCut|EveryCallFails|Kill' ./engine ./engine/internal/... ./internal/lab/crashtest $(ARGS)

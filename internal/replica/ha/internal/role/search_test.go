@@ -486,11 +486,17 @@ func refilling(weak weakening, disturbances int) *situation {
 // Proves for every order of events that no two masters acknowledge, that no acknowledged message is lost, and that a fit
 // node with all of them can come to lead without an operator once the disturbances end.
 func TestSearch(t *testing.T) {
+	labtest.NoRace(t, "it has one goroutine")
 	disturbances := labtest.Sample(t, 1, 2)
+	// With automatic failover, a second disturbance leads to millions of states and takes minutes.
+	withFailover := 1
+	if labtest.Full() {
+		withFailover = disturbances
+	}
 	for name, start := range map[string]*situation{
-		"failover":    started(weakening{}, true, disturbances),
+		"failover":    started(weakening{}, true, withFailover),
 		"plain":       started(weakening{}, false, disturbances),
-		"founding":    empty(disturbances),
+		"founding":    empty(withFailover),
 		"master down": masterDown(weakening{}, disturbances),
 		"replaced":    replaced(weakening{}, disturbances),
 		"refilling":   refilling(weakening{}, disturbances),
@@ -498,12 +504,13 @@ func TestSearch(t *testing.T) {
 		require.False(t, start.forced, name)
 		states, fault := search(start)
 		require.Empty(t, fault, name)
-		t.Logf("%s: %d states with %d disturbances", name, states, disturbances)
+		t.Logf("%s: %d states with %d disturbances", name, states, start.left)
 	}
 }
 
 // Proves that the search finds a second master, a pair that stays without one, and each commit that is too lax.
 func TestSearchFinds(t *testing.T) {
+	labtest.NoRace(t, "it has one goroutine")
 	spent := started(weakening{}, true, 1)
 	spent.restartWitness()
 	for _, tc := range []struct {

@@ -16,6 +16,7 @@ import (
 // copySearch is the search for the earlier deliveries of one level.
 type copySearch struct {
 	over bool
+	pos  int64                      // of the last waiting record that was looked for
 	next map[engine.QueueName]int64 // the offset after the last copy that was found in a queue
 }
 
@@ -34,10 +35,14 @@ func originOf(rec []byte) origin {
 // hasCopy reports whether the destination of a waiting record has the record encoded already.
 func (s *ScheduleService) hasCopy(ctx context.Context, level int, waiting origin, encoded []byte) bool {
 	search := &s.searches[level]
+	if waiting.pos < search.pos {
+		*search = copySearch{} // this message could not be read in its turn, and later ones have passed it
+	}
 	var want message.Record
 	if search.over || message.ParseRecord(encoded, &want) != nil {
 		return false
 	}
+	search.pos = waiting.pos
 	if search.next == nil {
 		search.next = map[engine.QueueName]int64{}
 		search.over = s.store.WaitDispatchedPos(ctx, s.store.Max()) != nil
@@ -68,7 +73,7 @@ func (s *ScheduleService) hasCopy(ctx context.Context, level int, waiting origin
 			}
 		}
 	}
-	*search = copySearch{over: true}
+	*search = copySearch{over: true, pos: waiting.pos}
 	return false
 }
 

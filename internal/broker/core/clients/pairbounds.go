@@ -25,10 +25,10 @@ type sharedBounds struct {
 	lostBefore bool // an earlier process has found a loss, and the log has not grown since; set before the node serves
 }
 
-// rememberLoss keeps the evidence of a power cut over further restarts. With automatic failover a node may wait for its
-// partner for long, and only a master sets bounds.
+// rememberLoss keeps the evidence of a power cut over further restarts. A node may wait for its slave, its partner or a
+// rival for long, and only a master sets bounds.
 func (svc *Service) rememberLoss() {
-	if !svc.lead.InPair() || !svc.Conf().FailsOver() {
+	if !svc.lead.InPair() {
 		return
 	}
 	end := svc.lead.Written()

@@ -82,7 +82,8 @@ func (c *Cluster) straggler() string {
 		counts := slices.ContainsFunc(lead.Peers, func(p replication.Peer) bool {
 			return p.Client == n.Addr && p.InSync && (p.Voter || !c.Spec.Mode().Consensus())
 		})
-		if s := n.Status(); !counts || s.Refilling || n.Broker().LeaderAddr() != leader.Addr {
+		// A slave learns its master's address from a name server too, so only a frame shows that this process is attached.
+		if s := n.Status(); !counts || s.Refilling || s.Quiet < 0 || n.Broker().LeaderAddr() != leader.Addr {
 			return fmt.Sprintf("%s has %+v, and the leader %+v", n.ID, s, lead)
 		}
 	}

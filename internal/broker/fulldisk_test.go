@@ -187,6 +187,7 @@ func TestFullDiskMovesWaiting(t *testing.T) {
 	end := b.bury()
 	b.disk.percent.Store(87)
 	b.awaitDeleted(end)
+	b.dispatched() // the copies are in the log, but their queues may not show them yet
 	for _, topic := range []string{message.TopicTimer, "RMQ_SYS_TRANS_HALF_TOPIC"} {
 		low, high, _ := b.b.store.QueueRange(topic, 0)
 		require.Less(t, low, high, topic)

@@ -43,12 +43,11 @@ type Segment interface {
 
 // window is one mapping.
 type window struct {
-	file       Segment
-	start, end int64 // in the log
-	key        windowKey
-	streams    bool                                  // its loads read ahead by themselves
-	asked      [windowBytes / stepBytes]atomic.Int64 // when each step was last looked at, in Unix ns
-	idle       atomic.Int32
+	windowKey
+	end     int64                                 // in the log, like start
+	streams bool                                  // its loads read ahead by themselves
+	asked   [windowBytes / stepBytes]atomic.Int64 // when each step was last looked at, in Unix ns
+	idle    atomic.Int32
 	// The pages that were requested last, with their read-ahead. Readers may mix their values, which costs only time.
 	requestedFrom, requestedTo atomic.Int64
 
@@ -137,7 +136,7 @@ func (c *Cache) windowAt(pos int64, dense bool) *window {
 	if c.windows == nil {
 		c.windows = map[windowKey]*window{}
 	}
-	w := &window{file: m, start: start, end: start + size, view: view, key: key, streams: dense && vfs.Stream(view)}
+	w := &window{windowKey: key, end: start + size, view: view, streams: dense && vfs.Stream(view)}
 	c.windows[key] = w
 	c.bytes += size
 	return w
@@ -168,7 +167,7 @@ func (c *Cache) revoke(w *window) {
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.windows, w.key)
+	delete(c.windows, w.windowKey)
 	c.bytes -= w.end - w.start
 }
 

@@ -105,12 +105,9 @@ func (s *Socket) fit(burst bool) {
 
 	few := all.open.Load() <= share/roomySocket
 	mayGrow := s.roomy || !strained && all.roomy.Load() < share/roomySocket
-	switch {
-	case now.Before(s.squeezed):
-		s.size(s.part, false)
-	case few || busy && mayGrow:
+	if free := few || busy && mayGrow; free && !now.Before(s.squeezed) {
 		s.size(0, busy)
-	default:
+	} else {
 		s.size(s.part, false)
 	}
 	s.left.Store(min(usualSocket, s.part) / 2)

@@ -183,12 +183,10 @@ func (s *Server) ForwardMessageToDeadLetterQueue(
 	req *v2.ForwardMessageToDeadLetterQueueRequest,
 ) (*v2.ForwardMessageToDeadLetterQueueResponse, error) {
 	c, no := s.changer(ctx)
-	if no == nil {
-		defer c.changing.Done()
-	}
 	if no != nil {
 		return &v2.ForwardMessageToDeadLetterQueueResponse{Status: no}, nil
 	}
+	defer c.changing.Done()
 
 	topic, group := c.names(ctx, req.GetTopic(), req.GetGroup())
 	giveUp := func(r *receipt) *codec.Command {

@@ -22,12 +22,10 @@ func (s *Server) EndTransaction(
 // endTransaction does the work of EndTransaction, and returns the status for its answer.
 func (s *Server) endTransaction(ctx context.Context, req *v2.EndTransactionRequest) *v2.Status {
 	c, no := s.changer(ctx)
-	if no == nil {
-		defer c.changing.Done()
-	}
 	if no != nil {
 		return no
 	}
+	defer c.changing.Done()
 
 	// The id has the broker and the position of the half message, so this node needs no state of the transaction.
 	h, ok := parseHalf(req.GetTransactionId())
@@ -127,12 +125,10 @@ func (s *Server) RecallMessage(
 	req *v2.RecallMessageRequest,
 ) (*v2.RecallMessageResponse, error) {
 	c, no := s.changer(ctx)
-	if no == nil {
-		defer c.changing.Done()
-	}
 	if no != nil {
 		return &v2.RecallMessageResponse{Status: no}, nil
 	}
+	defer c.changing.Done()
 
 	topic := c.topicName(ctx, req.GetTopic(), routeAge)
 	recall := codec.NewRequest(codec.RequestRecallMessage)

@@ -123,16 +123,15 @@ func (svc *Service) takeBack(req *codec.Command, h *SendBackHeader) *reject.Erro
 	d.QueueID = rand.Int32N(max(topic.WriteQueueNums, 1))
 	d.V2 = len(topic.TopicName) > message.MaxTopicBytesV1
 	d.StoreHost = svc.StoreHost
-	store := func(m *message.Record) *reject.Error {
+	var no *reject.Error
+	err = svc.meta.Lookup(h.Offset, func(m *message.Record) error {
 		d.Body = m.Body
-		no := svc.putInternal(&d)
-		if no == nil {
+		if no = svc.putInternal(&d); no == nil {
 			svc.store.CountBack(h.Group, &d, names.IsDLQTopic(topic.TopicName))
 		}
-		return no
-	}
-	var no *reject.Error
-	if err := svc.meta.Lookup(h.Offset, func(m *message.Record) error { no = store(m); return nil }); err != nil {
+		return nil
+	})
+	if err != nil {
 		return notLookedUp(h.Offset, err)
 	}
 	return no

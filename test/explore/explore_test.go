@@ -75,8 +75,9 @@ func TestExploreAgain(t *testing.T) {
 	for line := range strings.Lines(string(text)) {
 		s, err := parseStory(strings.TrimSpace(line))
 		require.NoError(t, err, line)
-		log, err := s.again(t)
-		require.NoError(t, err, "%v\n%s", s, log)
+		if log, err := s.again(t); err != nil {
+			t.Errorf("%s\nmake suite NAME=explore CELLS='%v'\n%v", log, s, err)
+		}
 	}
 }
 

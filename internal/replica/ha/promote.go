@@ -123,12 +123,14 @@ func (p *promotion) committed() bool {
 
 func (p *promotion) run() error {
 	s := p.s
+	// A master may be saving that it has stepped down. The machine would then promote it without a look at its successor.
+	err := role.ErrLeads
 	if !s.state().Leads() {
 		if err := p.prepare(); err != nil {
 			return err
 		}
+		err = s.stepWith(&occasion{promotion: p}, role.Promote{Replaces: p.Replaces, Incomplete: p.AcceptIncomplete})
 	}
-	err := s.stepWith(&occasion{promotion: p}, role.Promote{Replaces: p.Replaces, Incomplete: p.AcceptIncomplete})
 	switch {
 	case errors.Is(err, role.ErrLeads):
 		return fmt.Errorf("%s leads already, in epoch %d", s.o.ID, s.epochs.Load().Last())

@@ -1,6 +1,7 @@
 package ha
 
 import (
+	"context"
 	"sync"
 	"syscall"
 	"testing"
@@ -99,6 +100,28 @@ func TestPromotionDuringSwitchOver(t *testing.T) {
 	b.crash(0)
 	_, err = a.s.Promote(t.Context(), true)
 	require.NoError(t, err)
+}
+
+// Proves that a promotion does not wait for a master that is saving its step down, and then leads beside its successor.
+func TestPromotionWhileSteppingDown(t *testing.T) {
+	t.Parallel()
+	_, a, b := newSite(t, syncMode)
+	inSync(t, a.node, 1)
+	gate := vfstest.NewGate()
+	t.Cleanup(gate.Open)
+	a.disk.Add(vfstest.Rule{Op: vfs.OpRename, Match: "*epochs", Stall: gate})
+	transferred := make(chan error, 1)
+	go func() { transferred <- a.s.Transfer(t.Context(), "") }()
+	<-gate.Arrived()
+
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	defer cancel()
+	_, err := a.s.Promote(ctx, true)
+	require.ErrorContains(t, err, "leads already")
+	gate.Open()
+	require.NoError(t, <-transferred)
+	inSync(t, b.node, 1)
+	require.Equal(t, replication.Follower, a.s.Role())
 }
 
 // Proves that a master which has stepped down leads again, with all messages, if its successor has lost some in a power cut.

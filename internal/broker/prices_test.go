@@ -22,7 +22,9 @@ import (
 // because it measures the heap.
 func TestPrices(t *testing.T) {
 	labtest.Long(t)
-	b, p := startSmall(t, "memoryLimit=4G", "flushDiskType=ASYNC_FLUSH", "mappedFileSizeCommitLog=256M")
+	// A save of the offsets holds 5 MiB for a moment, which would count for one step and against the next.
+	b, p := startSmall(t, "memoryLimit=4G", "flushDiskType=ASYNC_FLUSH", "mappedFileSizeCommitLog=256M",
+		"flushConsumerOffsetInterval=3600000")
 	p.makeChats()
 	// A client without memory of its own.
 	call := func(times int, req *codec.Command) net.Conn {
@@ -42,7 +44,8 @@ func TestPrices(t *testing.T) {
 			runtime.GC()
 			var ms runtime.MemStats
 			runtime.ReadMemStats(&ms)
-			return int64(ms.HeapAlloc+ms.StackInuse) - b.store.Stats().QueueCacheBytes, b.Budget().State().Sum()
+			st := b.store.Stats()
+			return int64(ms.HeapAlloc+ms.StackInuse) - st.QueueCacheBytes - st.TailCacheBytes, b.Budget().State().Sum()
 		}
 		heap, bill := measure()
 		f()

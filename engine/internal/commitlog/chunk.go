@@ -170,12 +170,14 @@ func (l *chunkList) Start() int64 {
 	return math.MaxInt64
 }
 
-// Bytes returns the size of all buffers in the list, filled or not.
+// Bytes returns the size of all buffers, filled or not, with those that are kept for reuse.
 func (l *chunkList) Bytes() (n int64) {
 	for _, c := range *l.list.Load() {
 		n += int64(len(c.Buf))
 	}
-	return n
+	l.pool.mu.Lock()
+	defer l.pool.mu.Unlock()
+	return n + int64(len(l.pool.free)*l.pool.size)
 }
 
 // outline describes a batch in a chunk, whose records have the same properties except for the ends of their unique keys.

@@ -94,7 +94,7 @@ func TestGapsInQueuesOfWaitingMessages(t *testing.T) {
 		spoil(t, dir, body)
 	}
 	b = startBroker(t, Options{Settings: waiting})
-	require.NotZero(t, connect(t, b).scrub().Last.Lost)
+	require.NotZero(t, connect(t, b).scrub().Lost) // the delay or the timer service may find them first
 	require.NoError(t, stopBroker(b))
 	require.NoError(t, os.RemoveAll(filepath.Join(dir, "consumequeue")))
 

@@ -338,6 +338,9 @@ func (c *Conn) closedError() error {
 	if errors.Is(c.cause, ErrClosed) {
 		return c.cause
 	}
+	if !c.remote.IsValid() { // a connection within the process
+		return fmt.Errorf("%w: %w", ErrClosed, c.cause)
+	}
 	return fmt.Errorf("%w: %s: %w", ErrClosed, c.remote, c.cause)
 }
 

@@ -30,7 +30,7 @@ const (
 
 	sweepPeriod   = time.Second
 	idleSweeps    = 30 // after so many without a use, a window is unmapped
-	crowdedSweeps = 2  // the same above half of a bound
+	crowdedSweeps = 2  // the same above half of a bound, and for a dense window
 )
 
 // Segment is one file of the log, with the bytes [Start, End).
@@ -214,7 +214,8 @@ func (c *Cache) sweep() {
 	isIdle := func(w *window) bool {
 		crowded := c.bytes > MaxBytes/2 || len(c.windows) > maxWindows/2
 		idle := w.idle.Add(1)
-		return idle > idleSweeps || crowded && idle > crowdedSweeps
+		// A dense reader does not come back, and the kernel releases no mapped page on advice.
+		return idle > idleSweeps || (crowded || w.dense) && idle > crowdedSweeps
 	}
 	for _, w := range c.matching(isIdle) {
 		c.revoke(w)

@@ -78,6 +78,21 @@ func TestBounds(t *testing.T) {
 	}
 }
 
+// Proves that the window which a dense reader has left is unmapped long before that of a sparse one.
+func TestDenseWindowGoesFirst(t *testing.T) {
+	c, _ := endless(t, 1<<20)
+	sparse, _ := borrow(c, 0, 100)
+	left, busy := &Loan{}, &Loan{}
+	c.Load(left, []Span{{0, 100}}, nil, true)
+	c.Load(busy, []Span{{1 << 20, 1<<20 + 100}}, nil, true)
+	for range crowdedSweeps + 1 {
+		c.sweep()
+		require.NoError(t, busy.Use(func() {}))
+	}
+	require.ErrorIs(t, left.Use(t.FailNow), ErrRevoked)
+	require.NoError(t, sparse.Use(func() {}))
+}
+
 // Proves that a record may cross the border of two windows, and that a change there revokes both and no other.
 func TestWindowsOverlap(t *testing.T) {
 	c, _ := endless(t, 1<<30)

@@ -95,9 +95,7 @@ func (s *PopState) saveAck(term *lead.Term) error {
 func (svc *Service) saveState(s *tables.Saver, term *lead.Term) error {
 	err := s.Save()
 	switch {
-	case !svc.lead.Writes(): // another node leads by now, and may lack the changes
-		return lead.ErrNotWriting
-	case svc.lead.Term() != term: // this node has resigned meanwhile, and has read its tables again without them
+	case !svc.lead.WritesIn(term):
 		return lead.ErrNotWriting
 	case err == nil || reject.Stored(err):
 		return nil

@@ -35,6 +35,10 @@ func (l *Lead) Begin(r Role) *Term {
 // Term returns the current term. It is nil unless this node leads; Suspend, Resume and End then do nothing.
 func (l *Lead) Term() *Term { return l.term.Load() }
 
+// WritesIn reports whether this node may change metadata, and t is still its term. A node that resigns reads its tables again
+// without the unwritten changes, and a save that waits for those reports no error.
+func (l *Lead) WritesIn(t *Term) bool { return l.Writes() && l.Term() == t }
+
 // Fence returns an error unless the log still leads in the epoch of the current term. An append that a lost lead has left in
 // doubt may be in the log, and the work of a term looks there only when it begins.
 func (l *Lead) Fence() error {

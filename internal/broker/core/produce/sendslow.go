@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"rmq/internal/base/memory"
+	"rmq/internal/broker/core/lead"
 	"rmq/internal/broker/core/metadata"
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/reject"
@@ -198,6 +199,7 @@ func (svc *Service) sendSlowly(cs *sendConn, req *codec.Command) {
 func (svc *Service) createTopic(h *codec.SendHeader) (*protocol.TopicConfig, *reject.Error) {
 	defer svc.mux.StepAside(rpc.FamilySend).Return()
 	ctx := svc.Tasks.Context()
+	term := svc.lead.Term()
 	topic, err := svc.meta.Topics.CreateOnSend(ctx,
 		string(h.Topic), string(h.DefaultTopic), h.DefaultTopicQueueNums, h.UnitMode)
 	if errors.Is(err, metadata.ErrTopicNotExist) {
@@ -215,6 +217,8 @@ func (svc *Service) createTopic(h *codec.SendHeader) (*protocol.TopicConfig, *re
 		return nil, reject.New(protocol.ResponseInvalidParameter, err.Error())
 	case err != nil:
 		return nil, reject.New(protocol.ResponseSystemError, "the topic is created but could not be saved: "+err.Error())
+	case !svc.lead.WritesIn(term): // consumers would find no topic for the message
+		return nil, reject.Of(lead.ErrNotWriting)
 	}
 	return topic, nil
 }

@@ -1,6 +1,7 @@
 package rpc
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -15,6 +16,7 @@ const LeaderWait = 2 * time.Second
 
 // Leading wraps a processor that only a leader may run, because it changes tables that other nodes follow.
 func (mux *Mux) Leading(f Processor) Processor {
+	f = mux.InOneTerm(f)
 	return func(c *remoting.Conn, req *codec.Command) *codec.Command {
 		if !mux.lead.Leads() {
 			no := mux.lead.NotLeading()
@@ -22,14 +24,25 @@ func (mux *Mux) Leading(f Processor) Processor {
 				"please execute it from master broker. " + no.Remark
 			return no.Answer(req)
 		}
-		resp := f(c, req)
-		// A node that has stopped leading meanwhile saves nothing, and reports no error.
-		if resp != nil && resp.Err() == nil && !mux.lead.Leads() {
-			no := mux.lead.NotLeading()
-			no.Remark = reject.UnknownOutcome + no.Remark
+		if no := mux.lead.NotReady(); no != nil {
 			return no.Answer(req)
 		}
-		return resp
+		return f(c, req)
+	}
+}
+
+// InOneTerm wraps a processor that changes tables. Its success counts only if this node has led throughout.
+func (mux *Mux) InOneTerm(f Processor) Processor {
+	return func(c *remoting.Conn, req *codec.Command) *codec.Command {
+		term := mux.lead.Term()
+		resp := f(c, req)
+		if resp == nil || resp.Err() != nil || mux.lead.WritesIn(term) {
+			return resp
+		}
+		no := cmp.Or(mux.lead.NotReady(), reject.New(protocol.ResponseServiceNotAvailable,
+			reject.NotAvailable+"this node has lost the lead and regained it during the change: repeat the change"))
+		no.Remark = reject.UnknownOutcome + no.Remark
+		return no.Answer(req)
 	}
 }
 

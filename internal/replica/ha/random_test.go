@@ -15,6 +15,8 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/replica/control"
+	"rmq/internal/replica/ha/internal/role"
 	"rmq/message"
 	"rmq/replication"
 )
@@ -263,10 +265,17 @@ func (w *world) failOver() {
 	if parted > next.s.Min() { // the old master may have lost what this one still has, and started again
 		parted = forkPoint(history, oldEnd, *next.s.epochs.Load(), parted)
 	}
-	rep, err := next.s.Promote(w.t.Context(), false)
+	promote := func(acceptLoss bool) (control.PromoteReport, error) {
+		rep, err := next.s.Promote(w.t.Context(), acceptLoss)
+		if errors.Is(err, role.ErrOvertaken) { // the slave was still saving the epoch of a master that had just started
+			return next.s.Promote(w.t.Context(), acceptLoss)
+		}
+		return rep, err
+	}
+	rep, err := promote(false)
 	asked := err != nil
 	if asked {
-		rep, err = next.s.Promote(w.t.Context(), true)
+		rep, err = promote(true)
 	}
 	require.NoError(w.t, err)
 	w.lead = next

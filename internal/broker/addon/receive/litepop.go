@@ -92,7 +92,7 @@ func (p *liteCall) repeat() {
 	}
 	for _, q := range p.s.Table.All() {
 		if q.IsLite() && q.Group == p.reader.Group && q.Topic == p.reader.Topic {
-			q.Repeated(p.h.Hold, p.h.AttemptID)
+			q.Repeated(p.h.Hold, p.h.AttemptID, p.s.Now().UnixMilli())
 			lites.offer(q)
 		}
 	}

@@ -458,7 +458,7 @@ func (p *popCall) repeat() {
 	}
 	for _, id := range p.ids {
 		if q := p.s.Table.Find(p.key(id)); q != nil {
-			q.Repeated(p.h.Hold, p.h.AttemptID)
+			q.Repeated(p.h.Hold, p.h.AttemptID, p.s.Now().UnixMilli())
 		}
 	}
 }

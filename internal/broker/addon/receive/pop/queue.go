@@ -214,8 +214,11 @@ func (q *Queue) Ready(n int) (all []Again) {
 }
 
 // Repeated marks as ready the messages that a client got with the same attempt, because the answer has not reached it.
-// That delivery does not count.
-func (q *Queue) Repeated(client, name string) {
+// That delivery does not count. now is in ms.
+//
+// The next answer may have no room for them, and then the client never repeats the attempt. So the change is noted, or the
+// next leader would leave them with the client.
+func (q *Queue) Repeated(client, name string, now int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
@@ -226,13 +229,21 @@ func (q *Queue) Repeated(client, name string) {
 	}
 
 	delete(q.last, holder)
+	var lost []*message
 	for i := range q.open {
 		m := &q.open[i]
 		if m.invisible() && m.holder == holder && m.taken == last.taken {
+			m.holder = nobody
+			m.doubted = false
+			m.due = now
 			m.ready = true
 			m.uncount()
 			q.ready.push(heapItem{m.offset, m.offset})
+			lost = append(lost, m)
 		}
+	}
+	if len(lost) > 0 {
+		q.line(q.appendOpen(nil, slices.Values(lost)))
 	}
 }
 

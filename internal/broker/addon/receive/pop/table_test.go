@@ -159,11 +159,15 @@ func TestRepeated(t *testing.T) {
 	require.Equal(t, string(table.Encode()), string(fresh.Encode()))
 	q = fresh.Find(q.Key)
 	for _, other := range [][2]string{{"c", "y"}, {"d", "x"}, {"c", ""}} {
-		q.Repeated(other[0], other[1])
+		q.Repeated(other[0], other[1], 11)
 		require.True(t, q.Blocked())
 	}
-	q.Repeated("c", "x")
+	q.Repeated("c", "x", 11)
 	require.False(t, q.Blocked())
+	require.NoError(t, table.Merge(fresh.Changes()))
+	lives := func(string) bool { return true }
+	require.True(t, table.Find(q.Key).Advance(11, 30, lives), "the next leader does not leave them with the client")
+	require.Equal(t, q.Ready(5), table.Find(q.Key).Ready(5))
 	require.Equal(t, []Again{{0, 10, 0}, {1, 10, 0}}, q.Ready(5))
 	require.Equal(t, []int32{0, 0}, q.Take(&Take{Offsets: []int64{0, 1}, Next: 2, Now: 11, Due: 21, Holder: "c", Attempt: "z"}))
 	require.True(t, q.Ack(0, 11))
@@ -224,7 +228,7 @@ func TestDoubt(t *testing.T) {
 	require.NoError(t, next.Merge(table.Encode()))
 	q := next.Find(Key{Group: "g", Topic: "t", ID: 1})
 	require.False(t, q.Advance(101, 300, lives))
-	q.Repeated("c", "y")
+	q.Repeated("c", "y", 101)
 	require.True(t, q.Advance(101, 300, lives))
 }
 
@@ -256,6 +260,6 @@ func TestHoldersComeAndGo(t *testing.T) {
 	}
 	require.False(t, q.Advance(3, 4, func(string) bool { return true }))
 	require.Less(t, len(q.last), 100)
-	q.Repeated("stays", "a")
+	q.Repeated("stays", "a", 3)
 	require.Equal(t, []Again{{0, 1, 0}}, q.Ready(2))
 }

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"fmt"
+	"path"
 	"strconv"
 	"sync"
 	"testing"
@@ -23,10 +24,17 @@ import (
 // startMember runs a member of a group of three over a fifth log.
 func startMember(t *testing.T, h *hub, id int, more ...string) *Broker {
 	t.Helper()
-	b, _ := startFifth(t, h, "n"+strconv.Itoa(id), append([]string{
-		"enableDLegerCommitLog=true", "dLegerGroup=broker-a", "dLegerPeers=n0-127.0.0.1:1;n1-127.0.0.1:2;n2-127.0.0.1:3", "dLegerSelfId=n" + strconv.Itoa(id),
-	}, more...)...)
-	return b
+	return startMemberAt(t, h, id, nil, more...)
+}
+
+// startMemberAt is startMember with a clock.
+func startMemberAt(t *testing.T, h *hub, id int, clock func() time.Time, more ...string) *Broker {
+	t.Helper()
+	name := "n" + strconv.Itoa(id)
+	keys := append([]string{
+		"enableDLegerCommitLog=true", "dLegerGroup=broker-a", "dLegerPeers=n0-127.0.0.1:1;n1-127.0.0.1:2;n2-127.0.0.1:3", "dLegerSelfId=" + name,
+	}, more...)
+	return startBroker(t, Options{Settings: settings(t, path.Join(t.TempDir(), name), keys...), Open: h.open(name), Clock: clock})
 }
 
 // elect makes one of some members lead, and waits until all know.

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"bytes"
 	"errors"
 	"testing"
 	"time"
@@ -24,13 +25,14 @@ type blackout struct {
 	*testing.T
 	hub     *hub
 	members []*Broker
+	clock   movedClock
 }
 
 // newBlackout returns the group before its first election. The log has an offset of group Other, and none of G.
 func newBlackout(t *testing.T) *blackout {
 	o := &blackout{T: t, hub: newHub()}
 	for id := range 3 {
-		o.members = append(o.members, startMember(t, o.hub, id))
+		o.members = append(o.members, startMemberAt(t, o.hub, id, o.clock.now))
 	}
 	o.elect(0)
 	o.send(0, survivingEnd)
@@ -150,5 +152,31 @@ func TestBoundsMoveOnce(t *testing.T) {
 	for _, id := range []int{1, 2, 0} {
 		o.elect(id)
 		o.requireServed(id, consumedEnd)
+	}
+}
+
+// Proves that the two minutes count only while one leader serves, and that a group without offsets is left alone after them.
+func TestBoundsWaitForLeader(t *testing.T) {
+	t.Parallel()
+	o := newBlackout(t)
+	o.refill()
+	o.hub.elect("", "")
+	awaitRole(t, o.members[0], false)
+	for _, b := range o.members {
+		b.store.Backend.(*fifth).gap.Store(false)
+	}
+	o.clock.move(time.Hour)
+	o.elect(1)
+	o.requireMoved(1)
+
+	o.clock.move(3 * time.Minute)
+	for _, id := range []int{2, 0} { // the file of member 0 still has it open
+		until(t, "the takeover is closed", func() bool {
+			doc := o.members[id].tables.Received(clients.BoundsName)
+			return doc != nil && !bytes.Contains(doc, []byte("open"))
+		})
+		o.elect(id)
+		got := connect(t, o.members[id]).pull("Broadcasts", "T", 0, consumedEnd, "*", 0)
+		require.Equal(t, protocol.ResponseSuccess, got.code)
 	}
 }

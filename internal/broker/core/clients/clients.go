@@ -1,6 +1,7 @@
 package clients
 
 import (
+	"context"
 	"sync"
 	"time"
 
@@ -45,7 +46,8 @@ type Service struct {
 
 	admitting sync.Mutex
 	leavings  rpc.Slot[leavings]
-	Inherited int64 // the end of the log when this node began to lead
+	Inherited int64      // the end of the log when this node began to lead
+	takeovers []takeover // those in force then
 
 	began     chan struct{} // signals starts to save
 	lookups   sync.Map      // by topic@group: a func that returns the result of a recent askOthers
@@ -189,7 +191,12 @@ func (svc *Service) closed(conn clientConn) {
 func (svc *Service) Inherit() error {
 	svc.Inherited = max(svc.store.Max(), svc.lead.Written())
 	svc.inheritMembers()
-	takeovers := svc.bind(svc.Inherited)
+	svc.takeovers = svc.bind(svc.Inherited)
+	return svc.shareTakeovers(svc.takeovers)
+}
+
+// shareTakeovers passes the takeovers of this leader on to the nodes that may succeed it.
+func (svc *Service) shareTakeovers(takeovers []takeover) error {
 	if svc.lead.InPair() {
 		svc.offerBounds(takeovers)
 	}
@@ -210,6 +217,8 @@ func (svc *Service) KeepLocalOffsets() {
 // Lead implements [feature.Feature].
 func (svc *Service) Lead(t *lead.Term) {
 	t.OnResign(svc.resign)
+	served := svc.takeovers
+	t.Go("close takeovers", func(ctx context.Context) { svc.closeTakeovers(ctx, served) })
 	patience := ReturnLate
 	if svc.lead.LeadMoves() {
 		// Clients may renew their locks elsewhere until they request routes again.

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"rmq/internal/base/run"
 	"rmq/internal/broker/core/names"
 	"rmq/internal/disk/evidence"
 )
@@ -42,6 +43,9 @@ type takeover struct {
 	Until time.Time `json:"until"`
 	Pos   int64     `json:"pos"` // the end of the log at that time
 	long  bool      // it may have happened long ago
+	// Open marks one that no leader has served for boundTime yet. It outlasts Until, because consumers cannot come back
+	// to a broker that is down.
+	Open bool `json:"open,omitempty"`
 	// Pending marks a loss after which the node has not led yet; see rememberLoss. It has no Until, so it bounds nothing.
 	Pending bool `json:"pending,omitempty"`
 }
@@ -105,8 +109,15 @@ func (svc *Service) recentTakeovers(inherited int64, now time.Time) []takeover {
 		svc.Log.Warn("consumers that were away may pass over messages", "err", err)
 	}
 
+	// A leader closes all takeovers at once, so a closed one also ends the earlier ones in an outdated document.
+	var closed time.Time
+	for _, t := range takeovers {
+		if !t.Open && t.Until.After(closed) && !now.Before(t.Until) {
+			closed = t.Until
+		}
+	}
 	takeovers = slices.DeleteFunc(takeovers, func(t takeover) bool {
-		return !now.Before(t.Until) || t.Pos > inherited
+		return !t.Until.After(closed) || t.Pos > inherited
 	})
 	// Of several at one position, keep the one that lasts longest.
 	slices.SortFunc(takeovers, func(x, y takeover) int {
@@ -134,6 +145,7 @@ func (svc *Service) bind(inherited int64) []takeover {
 		takeovers = append(takeovers, takeover{
 			Until: now.Add(boundTime),
 			Pos:   inherited,
+			Open:  true,
 		})
 		doc, err := json.Marshal(takeovers)
 		if err == nil {
@@ -166,6 +178,23 @@ func (svc *Service) bind(inherited int64) []takeover {
 		})
 	}
 	return takeovers
+}
+
+// closeTakeovers closes the takeovers with which this node has begun to lead, once it has served them for boundTime.
+func (svc *Service) closeTakeovers(ctx context.Context, served []takeover) {
+	if !slices.ContainsFunc(served, func(t takeover) bool { return t.Open }) {
+		return
+	}
+	takeovers := slices.Clone(served)
+	for i := range takeovers {
+		takeovers[i].Open = false
+	}
+	doc, _ := json.Marshal(takeovers) // it has only plain fields
+	for range run.Ticks(ctx, returnPeriod) {
+		if svc.Offsets.bounded() == nil && svc.tables.Save(BoundsName, doc) == nil && svc.shareTakeovers(takeovers) == nil {
+			return
+		}
+	}
 }
 
 // replicateTimeout is not slaveTimeout, which under ASYNC_FLUSH may be set too short for any sync.

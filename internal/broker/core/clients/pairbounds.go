@@ -63,8 +63,8 @@ func (svc *Service) shareBounds() {
 
 	if !svc.lead.Role().IsLeader() {
 		doc := svc.tables.Received(BoundsName)
-		some := len(doc) > len("[]")
-		if some && !bytes.Equal(doc, s.saved) && svc.tables.Save(BoundsName, doc) == nil {
+		// An empty list is saved too: the file may have a takeover that was closed while this node was down.
+		if doc != nil && !bytes.Equal(doc, s.saved) && svc.tables.Save(BoundsName, doc) == nil {
 			s.saved = doc
 		}
 		return

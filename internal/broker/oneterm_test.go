@@ -41,6 +41,14 @@ func TestChangeAcrossResignation(t *testing.T) {
 		return p.call(request(codec.RequestInvokeBrokerToResetOffset, "topic", "T", "group", "G", "timestamp", "-1", "isForce", "true"))
 	}
 	require.Contains(t, rejected(&b.clients.Offsets.Saver, reset), reject.UnknownOutcome)
+	set := func() *codec.Command {
+		return p.call(request(codec.RequestUpdateConsumerOffset, "topic", "T", "consumerGroup", "G", "queueId", "0", "commitOffset", "0", "reset", "true"))
+	}
+	require.Contains(t, rejected(&b.clients.Offsets.Saver, set), reject.UnknownOutcome)
+	forget := func() *codec.Command {
+		return p.call(request(codec.RequestQueryCorrectionOffset, "topic", "T", "compareGroup", "other", "filterGroups", "G"))
+	}
+	require.Contains(t, rejected(&b.clients.Offsets.Saver, forget), reject.UnknownOutcome)
 	send := func() *codec.Command { return p.call(sendRequest("new", 0, "x")) }
 	require.NotContains(t, rejected(&b.Topics.Saver, send), reject.UnknownOutcome, "the message is not stored")
 }

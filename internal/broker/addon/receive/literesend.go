@@ -15,6 +15,7 @@ import (
 // retry topic, because the message must reach the subscribers of its lite topic. d is the draft of the retry.
 func (s *liteTopics) Reopen(g *protocol.SubscriptionGroupConfig, d *msgstore.Draft) error {
 	b := lite.Binding{Group: g.GroupName, Topic: codec.LiteParent(g)}
+	term := s.svc.lead.Term()
 	if !s.svc.lead.Writes() {
 		return lead.ErrNotWriting
 	}
@@ -42,7 +43,7 @@ func (s *liteTopics) Reopen(g *protocol.SubscriptionGroupConfig, d *msgstore.Dra
 	q.Reopen(offset)
 	q.Turn.Unlock()
 	s.offer(q)
-	return reject.UnlessStored(s.svc.progress.PersistProgress())
+	return reject.UnlessStored(s.svc.progress.PersistProgress(term))
 }
 
 // originOf returns the offset in the parent at which the message of d was first stored, if the log still has it.

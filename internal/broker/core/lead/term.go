@@ -1,10 +1,13 @@
 package lead
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
 
+	"rmq/internal/broker/core/reject"
+	"rmq/remoting/protocol"
 	"rmq/replication"
 )
 
@@ -38,6 +41,17 @@ func (l *Lead) Term() *Term { return l.term.Load() }
 // WritesIn reports whether this node may change metadata, and t is still its term. A node that resigns reads its tables again
 // without the unwritten changes, and a save that waits for those reports no error.
 func (l *Lead) WritesIn(t *Term) bool { return l.Writes() && l.Term() == t }
+
+// LostSince returns the rejection of a change that has begun in t, or nil if this node has led throughout.
+func (l *Lead) LostSince(t *Term) *reject.Error {
+	if l.WritesIn(t) {
+		return nil
+	}
+	no := cmp.Or(l.NotReady(), reject.New(protocol.ResponseServiceNotAvailable,
+		reject.NotAvailable+"this node has lost the lead and regained it during the change: repeat the change"))
+	no.Remark = reject.UnknownOutcome + no.Remark
+	return no
+}
 
 // Fence returns an error unless the log still leads in the epoch of the current term. An append that a lost lead has left in
 // doubt may be in the log, and the work of a term looks there only when it begins.

@@ -169,15 +169,15 @@ func (svc *Service) ForgetConsumers(gone map[string]bool) {
 
 // PersistProgress returns when the progress and the subscriptions of all groups survive a power cut. Clients get less
 // in some modes, but a response to an administrator guarantees it in all. If only other nodes lack the changes, the
-// error is one for which [reject.Stored] is true.
-func (svc *Service) PersistProgress() error {
+// error is one for which [reject.Stored] is true. term is that from before the caller's changes.
+func (svc *Service) PersistProgress(term *lead.Term) error {
 	var errs []error
 	for _, t := range svc.trackers() {
 		errs = append(errs, t.Save())
 	}
 	errs = append(errs, svc.clients.Offsets.Save())
-	if !svc.lead.Writes() {
-		return lead.ErrNotWriting // another node leads by now, and may lack the changes
+	if no := svc.lead.LostSince(term); no != nil {
+		return no
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), svc.Conf().SlaveTimeout)
 	defer cancel()

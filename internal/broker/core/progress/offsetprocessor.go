@@ -103,6 +103,7 @@ func (svc *Service) isMember(x *rpc.Exchange, group string) bool {
 
 // setOffset moves a group to the offset in an administrator's commit.
 func (svc *Service) setOffset(h *updateOffsetHeader) error {
+	term := svc.lead.Term()
 	if !svc.lead.Writes() {
 		return lead.ErrNotWriting
 	}
@@ -120,7 +121,7 @@ func (svc *Service) setOffset(h *updateOffsetHeader) error {
 	if err != nil {
 		return err
 	}
-	return reject.UnlessStored(svc.PersistProgress())
+	return reject.UnlessStored(svc.PersistProgress(term))
 }
 
 // maxOffset answers 30: the offset of the next message, or 0 for a queue that does not exist.
@@ -158,6 +159,7 @@ func (svc *Service) earliestStoreTime(x *rpc.Exchange, h *codec.QueueHeader) err
 // cloneOffset answers 314: it copies the progress of one group to another. Without a topic it copies that in all topics
 // of the source. Apache intends the same, but does nothing in that case.
 func (svc *Service) cloneOffset(_ *rpc.Exchange, h *codec.CloneGroupOffsetHeader) error {
+	term := svc.lead.Term()
 	if !svc.lead.Writes() {
 		return lead.ErrNotWriting
 	}
@@ -180,7 +182,7 @@ func (svc *Service) cloneOffset(_ *rpc.Exchange, h *codec.CloneGroupOffsetHeader
 			return err
 		}
 	}
-	return svc.PersistProgress()
+	return svc.PersistProgress(term)
 }
 
 // topicsOf lists the topics in which a group has offsets, or positions in lite topics.
@@ -206,11 +208,12 @@ func (svc *Service) correctionOffset(x *rpc.Exchange, h *codec.QueryCorrectionOf
 		if group == "" {
 			continue
 		}
+		term := svc.lead.Term()
 		if !svc.lead.Writes() {
 			return lead.ErrNotWriting
 		}
 		svc.ForgetGroup(group)
-		if err := reject.UnlessStored(svc.PersistProgress()); err != nil {
+		if err := reject.UnlessStored(svc.PersistProgress(term)); err != nil {
 			return err
 		}
 	}

@@ -1,11 +1,9 @@
 package rpc
 
 import (
-	"cmp"
 	"fmt"
 	"time"
 
-	"rmq/internal/broker/core/reject"
 	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
@@ -14,9 +12,9 @@ import (
 // LeaderWait is the time without a leader after which a request is refused. Stock clients give up at 3 s.
 const LeaderWait = 2 * time.Second
 
-// Leading wraps a processor that only a leader may run, because it changes tables that other nodes follow.
+// Leading wraps a processor that only a leader may run, because it changes tables that other nodes follow. Its success counts
+// only if this node has led throughout.
 func (mux *Mux) Leading(f Processor) Processor {
-	f = mux.InOneTerm(f)
 	return func(c *remoting.Conn, req *codec.Command) *codec.Command {
 		if !mux.lead.Leads() {
 			no := mux.lead.NotLeading()
@@ -27,22 +25,12 @@ func (mux *Mux) Leading(f Processor) Processor {
 		if no := mux.lead.NotReady(); no != nil {
 			return no.Answer(req)
 		}
-		return f(c, req)
-	}
-}
-
-// InOneTerm wraps a processor that changes tables. Its success counts only if this node has led throughout.
-func (mux *Mux) InOneTerm(f Processor) Processor {
-	return func(c *remoting.Conn, req *codec.Command) *codec.Command {
 		term := mux.lead.Term()
 		resp := f(c, req)
-		if resp == nil || resp.Err() != nil || mux.lead.WritesIn(term) {
-			return resp
+		if no := mux.lead.LostSince(term); no != nil && resp != nil && resp.Err() == nil {
+			return no.Answer(req)
 		}
-		no := cmp.Or(mux.lead.NotReady(), reject.New(protocol.ResponseServiceNotAvailable,
-			reject.NotAvailable+"this node has lost the lead and regained it during the change: repeat the change"))
-		no.Remark = reject.UnknownOutcome + no.Remark
-		return no.Answer(req)
+		return resp
 	}
 }
 

@@ -121,7 +121,7 @@ func (svc *Service) groupRoutes(m *rpc.Mux) {
 	admin(codec.RequestGetLagCauses, acl.Group("group", acl.Get), rpc.Handle(svc.lagCauses))
 	admin(codec.RequestGetMessageState, rpc.GroupAndTopic("consumerGroup", acl.Get), m.Current(rpc.Handle(svc.messageState)))
 	admin(codec.RequestGetBrokerConsumeStats, acl.Cluster(acl.Get), m.Current(rpc.Handle(svc.brokerConsumeStats)))
-	admin(codec.RequestInvokeBrokerToResetOffset, mayUpdate, m.ByLeader(m.Current(m.InOneTerm(rpc.Handle(svc.resetOffset)))))
+	admin(codec.RequestInvokeBrokerToResetOffset, mayUpdate, m.ByLeader(m.Current(rpc.Handle(svc.resetOffset))))
 }
 
 func (svc *Service) clientRoutes(m *rpc.Mux) {

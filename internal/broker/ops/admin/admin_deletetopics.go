@@ -37,10 +37,8 @@ func (svc *Service) deleteTopics(topics ...string) error {
 			return reject.Invalidf("The topic[%s] is conflict with system topic.", topic)
 		}
 	}
-	if no := svc.lead.NotReady(); no != nil {
-		return reject.Errorf(no.Code, "%s", no.Remark)
-	}
 
+	term := svc.lead.Term()
 	svc.logPending(topics)
 
 	gone := make(map[string]bool, len(topics))
@@ -72,5 +70,5 @@ func (svc *Service) deleteTopics(topics ...string) error {
 		svc.pull.WakeTopic(c)
 		svc.Stats.Topics.Remove(c.TopicName)
 	}
-	return errors.Join(err, svc.progress.PersistProgress())
+	return errors.Join(err, svc.progress.PersistProgress(term))
 }

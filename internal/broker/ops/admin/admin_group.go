@@ -85,6 +85,7 @@ func (svc *Service) groupConfig(x *rpc.Exchange, h *codec.GroupHeader) error {
 
 // deleteGroup answers 207. A member that is still online creates the group again with its next heartbeat.
 func (svc *Service) deleteGroup(_ *rpc.Exchange, h *codec.DeleteSubscriptionGroupHeader) error {
+	term := svc.lead.Term()
 	_, err := svc.meta.Groups.Delete(h.GroupName)
 	if lites := svc.progress.Lites; lites != nil {
 		lites.Unsubscribe(h.GroupName)
@@ -96,7 +97,7 @@ func (svc *Service) deleteGroup(_ *rpc.Exchange, h *codec.DeleteSubscriptionGrou
 	if err != nil {
 		return err
 	}
-	return reject.UnlessStored(svc.progress.PersistProgress())
+	return reject.UnlessStored(svc.progress.PersistProgress(term))
 }
 
 // groupForbidden answers 353.

@@ -200,6 +200,7 @@ func (svc *Service) resetOffset(x *rpc.Exchange, h *codec.ResetOffsetHeader) err
 		return svc.resetByClients(x, h, c)
 	}
 
+	term := svc.lead.Term()
 	table, err := svc.resetTargets(h, c)
 	if err != nil {
 		return err
@@ -223,7 +224,7 @@ func (svc *Service) resetOffset(x *rpc.Exchange, h *codec.ResetOffsetHeader) err
 		}
 		b.OffsetTable[svc.queueOf(h.Topic, id)] = table[id]
 	}
-	if err := svc.progress.PersistProgress(); err != nil {
+	if err := svc.progress.PersistProgress(term); err != nil {
 		return err
 	}
 	svc.Log.Info("offsets reset", "group", h.Group, "topic", h.Topic, "offsets", table)

@@ -52,6 +52,7 @@ func (w *world) corrupt() error {
 
 		m.corrupted = append(m.corrupted, name)
 		m.logHit = m.logHit || path.Dir(name) == m.logDir()
+		m.stateHit = m.stateHit || path.Base(name) == "state"
 		at := fault.Place(was, w.rng)
 		w.log.note("%s of %s: %s at %d", name, m.ID, damage, at)
 		if damage == fault.Unreadable {

@@ -164,17 +164,20 @@ func nothingToStart(w *world) string {
 	switch {
 	case len(w.ended) == 0:
 		return "all nodes run"
-	case w.nextToStart().logHit && (w.cutOff != nil || w.narrow != nil || w.apart):
+	case w.nextToStart().mayLackLog() && (w.cutOff != nil || w.narrow != nil || w.apart):
 		return "a start would wait for a replica that is cut off"
-	case w.nextToStart().logHit && w.bucket.away.Load():
+	case w.nextToStart().mayLackLog() && w.bucket.away.Load():
 		return "a start would wait for the bucket"
 	}
 	return ""
 }
 
-// nextToStart returns the node that ended first. One with a corrupt log comes last: its start waits for the others.
+// mayLackLog reports whether a start may have to fetch a part of the log: it is corrupt, or nothing proves that it was deleted.
+func (m *machine) mayLackLog() bool { return m.logHit || m.stateHit }
+
+// nextToStart returns the node that ended first. One that may lack a part of its log comes last: its start waits for the others.
 func (w *world) nextToStart() *machine {
-	if w.ended[0].logHit && len(w.ended) > 1 {
+	if w.ended[0].mayLackLog() && len(w.ended) > 1 {
 		return w.ended[1]
 	}
 	return w.ended[0]

@@ -627,6 +627,41 @@ func TestVerifier(t *testing.T) {
 	})
 }
 
+// A record that readers cannot see yet is repaired if its checksum has turned to zeros. One that never had any stays sound.
+func TestHiddenRecordLosesChecksum(t *testing.T) {
+	for _, c := range []struct{ checksums, restart bool }{{true, false}, {true, true}, {false, false}, {false, true}} {
+		bubble(t, func(t *testing.T) {
+			sm := newSample(t, 'a', c.checksums)
+			last := sm.records[5]
+			end := last.Pos + int64(last.Size)
+			stream := logBytes(t, sm.stopped, 0, end)
+			heap := vfstest.NewHeap()
+			o, _ := healing(heap, &heapReplica{heap: sm.stopped})
+			o.Hidden = true
+			s := open(t, o)
+			v, err := s.NewVerifier(t.Context())
+			require.NoError(t, err)
+			require.NoError(t, v.Feed(stream))
+			require.NoError(t, s.WriteRaw(t.Context(), 0, stream))
+			if c.restart {
+				require.NoError(t, s.Close())
+				s = open(t, o)
+			}
+			require.Zero(t, s.Dispatched())
+
+			repairs := 0
+			if c.checksums {
+				putLog(t, heap, end-50, make([]byte, 50))
+				repairs++
+			}
+			require.NoError(t, s.Repair(t.Context(), 0, int(end)))
+			require.Equal(t, stream, logBytes(t, heap, 0, end), "%+v", c)
+			require.EqualValues(t, repairs, s.Stats().Repairs, "%+v", c)
+			require.NoError(t, s.Close())
+		})
+	}
+}
+
 // The last message of a queue is lost. A node that builds its queues anew uses its offset again, and a replica that
 // still has the entry of the lost message takes the new one.
 func TestOffsetOfLostMessageIsUsedAgain(t *testing.T) {

@@ -204,10 +204,14 @@ func (s *Store) WholeEnd(ctx context.Context) (_ int64, err error) {
 	defer s.endRead(&err)
 	r := s.log.Reader()
 	defer r.Close()
-	visit := func(int64, *message.Record) bool { return true }
+	visit := func(pos int64, rec *message.Record) bool {
+		s.log.Coverage.Note(pos, rec)
+		return true
+	}
 	end, err := s.heal.WalkSound(ctx, r, s.Dispatched(), s.Written(), visit)
 	switch {
 	case err == nil || errors.Is(err, message.ErrShort):
+		s.log.Coverage.Noted.Store(end) // a verifier may have been ahead of a write that failed
 		return r.Unit.Whole(end), nil
 	case errors.Is(err, ErrRepairing) || IsDamage(err):
 		return end, err

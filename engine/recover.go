@@ -632,6 +632,7 @@ func (s *Store) scan(ctx context.Context, ld *loaded, pos int64) (scanned, error
 			s.disp.add(at, r)
 			found.known = whole
 		} else {
+			s.log.Coverage.Note(at, r)
 			confirmed = min(confirmed, found.known)
 		}
 		return s.disp.err == nil && ctx.Err() == nil

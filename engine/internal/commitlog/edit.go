@@ -196,6 +196,7 @@ func (l *CommitLog) pauseAll(checkpoints sync.Locker) (resume func()) {
 func (l *CommitLog) forgetChunks() {
 	l.Chunks.clear()
 	l.Coverage.Wanted.Clear()
+	l.Coverage.Noted.Store(0)
 	l.Cuts.Add(1)
 	l.cur = nil
 	l.zeros.due.Store(0)

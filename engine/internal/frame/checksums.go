@@ -12,8 +12,10 @@ import (
 
 // Coverage knows which records have no checksum over the whole of them: those of Apache and of earlier releases.
 type Coverage struct {
-	// Bare is the end of the newest such record that was dispatched. A later record that seems to have none has lost it.
-	Bare       atomic.Int64
+	// Bare is the end of the newest such record that was noted. A later record that seems to have none has lost it.
+	Bare atomic.Int64
+	// Noted is the position up to which all records were noted ahead of the dispatcher, which on a slave waits for the master.
+	Noted      atomic.Int64
 	dispatched *watermark.Mark
 	// Wanted has, by position, a verdict on such a record that other evidence shows to be corrupt.
 	Wanted    sync.Map
@@ -33,7 +35,7 @@ func (l *Format) CheckRecord(b []byte, pos int64, rec *message.Record) error {
 		return err
 	}
 	c := l.Coverage
-	if pos >= c.Bare.Load() && pos < c.dispatched.Load() && !rec.IsFiller() {
+	if pos >= c.Bare.Load() && pos < max(c.dispatched.Load(), c.Noted.Load()) && !rec.IsFiller() {
 		return ErrChecksumGone
 	}
 	if c.hasWanted.Load() && !rec.IsFiller() {
@@ -60,9 +62,14 @@ func (c *Coverage) Want(pos int64, v Verdict) {
 	c.hasWanted.Store(true)
 }
 
-// Note records a record that is being dispatched.
+// Note records a record that has just been verified.
 func (c *Coverage) Note(pos int64, rec *message.Record) {
-	if !rec.HasChecksum() {
-		c.Bare.Store(max(c.Bare.Load(), pos+int64(rec.Size)))
+	if rec.HasChecksum() {
+		return
+	}
+	for end := pos + int64(rec.Size); ; {
+		if was := c.Bare.Load(); was >= end || c.Bare.CompareAndSwap(was, end) {
+			return
+		}
 	}
 }

@@ -45,6 +45,9 @@ func (v *Verifier) Feed(b []byte) error {
 		case err != nil:
 			return &disk.CorruptionError{Path: "the stream", Offset: v.pos, What: "frame rejected", Err: err}
 		default:
+			if f.Record {
+				v.l.Coverage.Note(v.pos, &v.rec)
+			}
 			taken = len(f.B) - had
 			v.pos = f.End
 			v.part = v.part[:0]
@@ -52,6 +55,7 @@ func (v *Verifier) Feed(b []byte) error {
 		b = b[taken:]
 		v.next += int64(taken)
 	}
+	v.l.Coverage.Noted.Store(v.pos)
 	return nil
 }
 

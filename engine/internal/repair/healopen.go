@@ -301,6 +301,7 @@ func (h *Healer) Recovered(ld *Opening, end int64) {
 	} else {
 		c.Bare.Store(end)
 	}
+	c.Noted.Store(end)
 
 	if len(h.log.Files.Files()) > 0 {
 		h.SoundTail(end, h.log.First())

@@ -306,7 +306,7 @@ func masterBeside(ctx context.Context, t *tool, addr string) string {
 func promote(f *flags) action {
 	addr := f.needAddress("broker-addr", "`host:port` of the slave")
 	loss := f.flag("accept-loss", "f", "promote even if acknowledged messages may be lost")
-	incomplete := f.flag("accept-incomplete", "", "also promote a slave that is still being filled, and lose all that it lacks")
+	incomplete := f.flag("accept-incomplete", "", "also promote a slave that is still being filled or has a corrupt end, and lose all that it lacks")
 	return func(ctx context.Context, t *tool) (_ any, err error) {
 		if master := masterBeside(ctx, t, *addr); master != "" {
 			return nil, witness.RunningMaster(master)

@@ -52,7 +52,7 @@ func (e *LossError) Error() string {
 // Order is an operator's command to lead.
 type Order struct {
 	AcceptLoss bool
-	// AcceptIncomplete also accepts a slave that has not had the whole log since it was empty.
+	// AcceptIncomplete also accepts a slave that has not had the whole log since it was empty, or whose newest records are corrupt.
 	AcceptIncomplete bool
 	// Replaces is the result of [Service.NewestEpoch] when the command began.
 	Replaces int64
@@ -245,7 +245,7 @@ func (p *promotion) check() error {
 
 	// A stream can end inside a record, which nobody was told is stored. Nothing else is ever truncated here.
 	end, endErr := s.WholeEnd(ctx)
-	if errors.Is(endErr, engine.ErrRepairing) && p.AcceptLoss {
+	if errors.Is(endErr, engine.ErrRepairing) && p.AcceptIncomplete {
 		if endErr = s.AcceptLoss(ctx); endErr == nil {
 			end, endErr = s.WholeEnd(ctx)
 		}
@@ -255,8 +255,8 @@ func (p *promotion) check() error {
 	switch {
 	case errors.Is(endErr, engine.ErrRepairing):
 		p.report.MayLose = -1
-		return fmt.Errorf("this node's log is corrupt at %d, and the master that may have an intact copy "+
-			"does not respond: start the master, accept the loss, or promote another: %w", end, endErr)
+		return fmt.Errorf("not promoted: this node's log is corrupt at %d, and the master that may have an intact copy does not respond: "+
+			"start the master or promote another slave; to give those messages up, use --accept-incomplete: %w", end, endErr)
 	case p.report.MayLose != 0 && !p.AcceptLoss:
 		return &LossError{p.report, stopped}
 	case endErr != nil || end >= s.Written():

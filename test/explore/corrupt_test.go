@@ -100,12 +100,14 @@ var (
 	manifestFiles = []string{"manifest", "state"}
 )
 
-// isLastCopy reports whether the other file of a pair may be corrupt. TestExploreLastCopy has the loss of both.
+// isLastCopy reports whether the other file of a pair may be corrupt, or a crash came before its first save.
+// TestExploreLastCopy has the loss of both.
 func (m *machine) isLastCopy(name string) bool {
 	for _, pair := range [][]string{epochFiles, manifestFiles} {
 		if i := slices.Index(pair, path.Base(name)); i >= 0 {
 			other := path.Join(path.Dir(name), pair[1-i])
-			return slices.Contains(m.corrupted, other) ||
+			_, err := m.Disk.Stat(other)
+			return os.IsNotExist(err) || slices.Contains(m.corrupted, other) ||
 				slices.ContainsFunc(m.sectors, func(r vfstest.Rule) bool { return r.Match == other })
 		}
 	}

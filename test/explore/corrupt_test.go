@@ -52,7 +52,7 @@ func (w *world) corrupt() error {
 
 		m.corrupted = append(m.corrupted, name)
 		m.logHit = m.logHit || path.Dir(name) == m.logDir()
-		m.stateHit = m.stateHit || path.Base(name) == "state"
+		m.everHit = append(m.everHit, path.Base(name))
 		at := fault.Place(was, w.rng)
 		w.log.note("%s of %s: %s at %d", name, m.ID, damage, at)
 		if damage == fault.Unreadable {
@@ -107,7 +107,8 @@ func (m *machine) isLastCopy(name string) bool {
 		if i := slices.Index(pair, path.Base(name)); i >= 0 {
 			other := path.Join(path.Dir(name), pair[1-i])
 			_, err := m.Disk.Stat(other)
-			return os.IsNotExist(err) || slices.Contains(m.corrupted, other) ||
+			unwritten := os.IsNotExist(err) && !slices.Contains(m.everHit, pair[1-i]) // a deleted one must be back after a start
+			return unwritten || slices.Contains(m.corrupted, other) ||
 				slices.ContainsFunc(m.sectors, func(r vfstest.Rule) bool { return r.Match == other })
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -173,7 +174,7 @@ func nothingToStart(w *world) string {
 }
 
 // mayLackLog reports whether a start may have to fetch a part of the log: it is corrupt, or nothing proves that it was deleted.
-func (m *machine) mayLackLog() bool { return m.logHit || m.stateHit }
+func (m *machine) mayLackLog() bool { return m.logHit || slices.Contains(m.everHit, "state") }
 
 // nextToStart returns the node that ended first. One that may lack a part of its log comes last: its start waits for the others.
 func (w *world) nextToStart() *machine {

@@ -60,13 +60,13 @@ type machine struct {
 	pages    map[sector][]byte // what those of the log held when they went bad
 	over     *atomic.Bool      // the process has ended
 	logHit   bool              // its log has been corrupted
-	stateHit bool              // its record of what retention has deleted has been corrupted
 	met      time.Time         // when it last had all that the leader had
 	forgot   bool              // a power cut has taken something that the others may count on it for
 	wiped    bool              // it has not had all since it got an empty disk
 	warned   bool              // at its start a name server has listed its successor
 
 	corrupted []string // files, since the last start
+	everHit   []string // their base names, since the first one
 }
 
 func newWorld(set switches, seed uint64) *world {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"rmq/internal/base/buffers"
-	"rmq/internal/wire/remoting"
 	"rmq/message"
 )
 
@@ -44,7 +43,7 @@ type batch struct {
 	call   async
 	send   sending
 	msg    Message // the fields that the header of the request needs
-	ranges [1]remoting.Range
+	ranges [1][]byte
 	// readers counts the request, and the connection while it has the items. That can outlast a request that timed out.
 	readers atomic.Int32
 	refs    atomic.Int32 // one for the items, and one for the callbacks
@@ -103,14 +102,14 @@ func newBatch(l *lane, h batchHeader, room int) *batch {
 	return b
 }
 
-// Ranges implements [remoting.Payload].
-func (b *batch) Ranges() []remoting.Range { return b.ranges[:] }
+// Ranges implements remoting.Payload.
+func (b *batch) Ranges() [][]byte { return b.ranges[:] }
 
-// Release implements [remoting.Payload].
+// Release implements remoting.Payload.
 func (b *batch) Release() {
 	if b.readers.Add(-1) == 0 {
 		buffers.Put(b.items)
-		b.items, b.ranges[0].Bytes, b.send.body, b.send.props = nil, nil, nil, nil
+		b.items, b.ranges[0], b.send.body, b.send.props = nil, nil, nil, nil
 		b.unref()
 	}
 }
@@ -207,7 +206,7 @@ func (b *batch) start() {
 	} else if b.header.noWait {
 		s.props = message.AppendProperty(s.props, message.PropWait, "false")
 	}
-	b.ranges[0].Bytes = s.body
+	b.ranges[0] = s.body
 	b.call.p, b.call.s, b.call.batch = l.p, s, b
 	b.call.start()
 }

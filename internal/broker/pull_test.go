@@ -365,7 +365,7 @@ func TestGather(t *testing.T) {
 		})
 		var got []byte
 		for _, r := range op.Ranges() {
-			got = append(got, r.Bytes...)
+			got = append(got, r...)
 		}
 		require.Equal(t, all, got)
 		require.GreaterOrEqual(t, runs, leastRuns)

@@ -2,7 +2,6 @@ package remoting
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"rmq/internal/base/memory"
@@ -162,37 +161,19 @@ func (o *outbox) cost() int64 {
 // flatten replaces the payloads by a copy. A short payload may keep a large buffer of its owner alive.
 func (o *outbox) flatten() {
 	size := 0
-	if o.eachUnwritten(func(b []byte) error { size += len(b); return nil }) != nil {
-		return
-	}
+	_ = o.eachUnwritten(func(b []byte) error { size += len(b); return nil })
 	flat := make([]byte, 0, size)
 	_ = o.eachUnwritten(func(b []byte) error { flat = append(flat, b...); return nil })
 	o.dropPayloads()
 	o.buf = flat
 }
 
-var errInFile = errors.New("a payload is in a file")
-
 // eachUnwritten calls f with the bytes that are left, in order.
 func (o *outbox) eachUnwritten(f func(b []byte) error) error {
 	if len(o.payloads) == 0 {
 		return f(o.buf[o.sent:])
 	}
-	for _, p := range o.payloads {
-		if p.payload == nil || p.payload == Payload(&o.borrowed) {
-			continue
-		}
-		for _, r := range p.payload.Ranges() {
-			if r.File != nil {
-				return errInFile
-			}
-		}
-	}
-	if !o.started {
-		if err := o.spread(false); err != nil {
-			return err
-		}
-	}
+	o.spread()
 	for _, s := range o.spans[o.done:] {
 		if err := f(s.b); err != nil {
 			return err

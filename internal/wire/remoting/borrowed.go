@@ -13,15 +13,15 @@ const minBorrowedRange = 512
 var errBodyUnreadable = errors.New("the body of a response has become unreadable")
 
 // borrowed is the payload of [Conn.EndBorrowed].
-type borrowed []Range
+type borrowed [][]byte
 
-func (b *borrowed) Ranges() []Range { return *b }
-func (b *borrowed) Release()        { *b = nil }
+func (b *borrowed) Ranges() [][]byte { return *b }
+func (b *borrowed) Release()         { *b = nil }
 
-// EndBorrowed is EndPayload for ranges of memory that are valid only during the call, such as mapped pages. It writes
+// EndBorrowed is EndPayload for ranges that are valid only during the call, such as mapped pages. It writes
 // them on the calling goroutine as far as the socket takes them at once, and copies the rest. So neither a slow peer
 // nor another goroutine depends on them. If a page is unreadable the connection is closed, also when that is a panic.
-func (c *Conn) EndBorrowed(dst []byte, body []Range) {
+func (c *Conn) EndBorrowed(dst []byte, body [][]byte) {
 	_, size := copied(body)
 	_, bare := c.tr.(*socket)
 	if c.writing || c.closed || !bare || size < minBorrowedRange*len(body) {
@@ -45,7 +45,7 @@ func (c *Conn) EndBorrowed(dst []byte, body []Range) {
 }
 
 // ReplyBorrowed is Reply with a body as for [Conn.EndBorrowed].
-func (c *Conn) ReplyBorrowed(req, resp *codec.Command, body []Range) {
+func (c *Conn) ReplyBorrowed(req, resp *codec.Command, body [][]byte) {
 	if req.IsOneway() {
 		return
 	}
@@ -62,7 +62,7 @@ func (c *Conn) ReplyBorrowed(req, resp *codec.Command, body []Range) {
 }
 
 // endCopied is End with a copy of body after dst.
-func (c *Conn) endCopied(dst []byte, body []Range) {
+func (c *Conn) endCopied(dst []byte, body [][]byte) {
 	whole := false
 	defer func() {
 		if !whole {
@@ -80,11 +80,7 @@ func (c *Conn) writeBorrowed(o *outbox) (blocked bool, err error) {
 	if blocked, err = c.tr.write(o, false); !blocked || err != nil {
 		return false, err
 	}
-	if !o.started { // a plain socket does not even try
-		if err := o.spread(false); err != nil {
-			return false, err
-		}
-	}
+	o.spread() // a plain socket does not even try
 
 	// The payload comes last: a span for each range, and one that marks its end.
 	mark := len(o.spans) - 1

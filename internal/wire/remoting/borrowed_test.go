@@ -66,7 +66,7 @@ func TestBorrowedPageIsUnreadable(t *testing.T) {
 	require.NoError(t, err)
 	defer view.Close()
 
-	bodies := map[string][]remoting.Range{
+	bodies := map[string][][]byte{
 		"gathered":     pieces(view.Bytes()[size-10_000:], 2),
 		"copied":       pieces(view.Bytes()[size-10_000:], 100),
 		"rest is kept": pieces(view.Bytes()[:13<<20], 2),

@@ -142,7 +142,7 @@ type outbox struct {
 	sent    int  // bytes of buf, when there are no payloads
 	spans   []span
 	done    int       // spans written
-	extra   []*[]byte // borrowed buffers with the bytes of file ranges
+	extra   []*[]byte // pooled buffers with the rest of a borrowed payload
 }
 
 // placed is a payload that follows the first at bytes of buf.

@@ -104,9 +104,9 @@ func TestChurn(t *testing.T) {
 }
 
 type countedPayload struct {
-	ranges   []remoting.Range
+	ranges   [][]byte
 	releases *atomic.Int64
 }
 
-func (p *countedPayload) Ranges() []remoting.Range { return p.ranges }
-func (p *countedPayload) Release()                 { p.releases.Add(1) }
+func (p *countedPayload) Ranges() [][]byte { return p.ranges }
+func (p *countedPayload) Release()         { p.releases.Add(1) }

@@ -230,7 +230,7 @@ func (c *Conn) End(dst []byte) {
 }
 
 // EndPayload is End for a last frame whose body is p; the head must count the bytes of p. Small and scattered payloads
-// are copied, long ones are gathered by writev, long file ranges go by sendfile.
+// are copied, long ones are gathered by writev.
 func (c *Conn) EndPayload(dst []byte, p Payload) {
 	o := c.out
 	n := len(dst) - len(o.buf)

@@ -16,7 +16,7 @@ import (
 
 // counters count the work of one connection; each is written by one goroutine at a time.
 type counters struct {
-	reads, writes, sendfiles           atomic.Int64 // system calls
+	reads, writes                      atomic.Int64 // system calls
 	bytesIn, bytesOut                  atomic.Int64
 	requests, refused, responses, late atomic.Int64 // frames
 }
@@ -24,7 +24,6 @@ type counters struct {
 func (n *counters) addTo(s *Stats) {
 	s.Reads += n.reads.Load()
 	s.Writes += n.writes.Load()
-	s.Sendfiles += n.sendfiles.Load()
 	s.BytesIn += n.bytesIn.Load()
 	s.BytesOut += n.bytesOut.Load()
 	s.Requests += n.requests.Load()
@@ -38,7 +37,6 @@ type Stats struct {
 	Conns             int   // open now
 	Opened            int64 // connections ever
 	Reads, Writes     int64 // system calls that moved bytes or tried to
-	Sendfiles         int64 // of the writes, those that moved a file
 	BytesIn, BytesOut int64
 	Requests          int64 // handed to the handler
 	Responses         int64 // received

@@ -11,7 +11,7 @@ func (c *Conn) ReplyPayload(req, resp *codec.Command, p Payload) {
 	answer(req, resp)
 	size := 0
 	for _, r := range p.Ranges() {
-		size += r.size()
+		size += len(r)
 	}
 	c.EndPayload(codec.AppendHead(c.Begin(), resp, size), p)
 }

@@ -20,33 +20,23 @@ import (
 	"rmq/remoting/protocol"
 )
 
-// descriptor is an os.File as a payload wants it.
-type descriptor struct{ *os.File }
-
-func (f descriptor) Fd() (uintptr, bool) { return f.File.Fd(), true }
-
-// readerFile is a file without a descriptor.
-type readerFile struct{ *bytes.Reader }
-
-func (readerFile) Fd() (uintptr, bool) { return 0, false }
-
 type payload struct {
-	ranges   []remoting.Range
+	ranges   [][]byte
 	released atomic.Int32
 }
 
-func (p *payload) Ranges() []remoting.Range { return p.ranges }
-func (p *payload) Release()                 { p.released.Add(1) }
+func (p *payload) Ranges() [][]byte { return p.ranges }
+func (p *payload) Release()         { p.released.Add(1) }
 
 // pieces cuts data into n ranges in memory.
-func pieces(data []byte, n int) (out []remoting.Range) {
+func pieces(data []byte, n int) (out [][]byte) {
 	for i := range n {
-		out = append(out, remoting.Range{Bytes: data[i*len(data)/n : (i+1)*len(data)/n]})
+		out = append(out, data[i*len(data)/n:(i+1)*len(data)/n])
 	}
 	return out
 }
 
-func randomFile(t testing.TB, n int) ([]byte, descriptor) {
+func randomFile(t testing.TB, n int) ([]byte, *os.File) {
 	data := make([]byte, n)
 	rng := rand.NewChaCha8([32]byte{1})
 	_, _ = rng.Read(data)
@@ -55,54 +45,31 @@ func randomFile(t testing.TB, n int) ([]byte, descriptor) {
 	f, err := os.Open(path)
 	require.NoError(t, err)
 	t.Cleanup(func() { f.Close() })
-	return data, descriptor{f}
+	return data, f
 }
 
-// Proves by counting system calls, and those that moved a file, that each shape of payload leaves the way it should, that
+// Proves by counting system calls that each shape of payload leaves the way it should, that
 // its bytes are right, and that it is released once.
 func TestPayloadChoice(t *testing.T) {
 	labtest.NeedsTuned(t)
-	data, file := randomFile(t, 2<<20)
-	inFile := func(sizes ...int) (out []remoting.Range) {
-		at := int64(7)
-		for _, n := range sizes {
-			out = append(out, remoting.Range{File: file, Offset: at, Len: n})
-			at += int64(n)
-		}
-		return out
-	}
+	data, _ := randomFile(t, 2<<20)
 	for _, tc := range []struct {
-		name             string
-		ranges           []remoting.Range
-		writes           int64
-		copied, sendfile bool
+		name   string
+		ranges [][]byte
+		writes int64
+		copied bool
 	}{
-		{"empty", nil, 1, true, false},
-		{"1 KiB", pieces(data[:1<<10], 1), 1, true, false},
-		{"16 KiB", pieces(data[:16<<10], 1), 1, true, false},
-		{"17 KiB", pieces(data[:17<<10], 1), 1, false, false},
-		{"64 KiB of 1 KiB messages", pieces(data[:64<<10], 64), 1, true, false},
-		{"256 KiB in four", pieces(data[:256<<10], 4), 1, false, false},
-		{"512 KiB of 1 KiB messages", pieces(data[:512<<10], 512), 9, false, false},
-		{"file 32 KiB", inFile(32 << 10), 1, false, false},
-		{"file 64 KiB", inFile(64 << 10), 2, false, true},
-		{"file 256 KiB", inFile(256 << 10), 2, false, true},
-		{"two files", inFile(100<<10, 64<<10), 3, false, true},
-		{"memory, then file", append(pieces(data[:20<<10], 1), inFile(64<<10)...), 2, false, true},
-		{"file without descriptor", []remoting.Range{{File: readerFile{bytes.NewReader(data)}, Offset: 3, Len: 100 << 10}}, 1, false, false},
+		{"empty", nil, 1, true},
+		{"1 KiB", pieces(data[:1<<10], 1), 1, true},
+		{"16 KiB", pieces(data[:16<<10], 1), 1, true},
+		{"17 KiB", pieces(data[:17<<10], 1), 1, false},
+		{"64 KiB of 1 KiB messages", pieces(data[:64<<10], 64), 1, true},
+		{"256 KiB in four", pieces(data[:256<<10], 4), 1, false},
+		{"512 KiB of 1 KiB messages", pieces(data[:512<<10], 512), 9, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			p := &payload{ranges: tc.ranges}
-			var want []byte
-			for _, r := range tc.ranges {
-				if r.Bytes == nil {
-					b := make([]byte, r.Len)
-					_, err := r.File.ReadAt(b, r.Offset)
-					require.NoError(t, err)
-					want = append(want, b...)
-				}
-				want = append(want, r.Bytes...)
-			}
+			want := bytes.Join(tc.ranges, nil)
 			copiedAtOnce := make(chan bool, 1)
 			s, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
 				c.ReplyPayload(req, codec.NewResponse(req, protocol.ResponseSuccess, ""), p)
@@ -119,7 +86,6 @@ func TestPayloadChoice(t *testing.T) {
 			if len(want) <= 128<<10 {
 				require.Equal(t, tc.writes, st.Writes)
 			}
-			require.Equal(t, tc.sendfile, st.Sendfiles > 0)
 		})
 	}
 }
@@ -127,18 +93,14 @@ func TestPayloadChoice(t *testing.T) {
 // Proves that payloads between other answers keep their place, also on a transport without descriptors and one that takes
 // little at a time, and that all are released when the connection is lost half way.
 func TestPayloadsInOrder(t *testing.T) {
-	data, file := randomFile(t, 1<<20)
+	data, _ := randomFile(t, 1<<20)
 	const n = 60
 	for _, kind := range []string{"tcp", "pipe", "lost"} {
 		t.Run(kind, func(t *testing.T) {
 			var payloads []*payload
 			for i := range n {
 				size := []int{100, 20 << 10, 70 << 10}[i%3] + i
-				p := &payload{ranges: append(pieces(data[:i], 1), remoting.Range{File: file, Offset: int64(i), Len: size - i})}
-				if i%2 == 0 {
-					p.ranges = pieces(data[i:i+size], 1+i%5)
-				}
-				payloads = append(payloads, p)
+				payloads = append(payloads, &payload{ranges: append(pieces(data[:i], 1), pieces(data[i:size], 1+i%5)...)})
 			}
 			o := remoting.ServerOptions{MaxUnsentBytes: 64 << 20, Handler: handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
 				if req.Opaque%4 == 3 {
@@ -172,12 +134,7 @@ func TestPayloadsInOrder(t *testing.T) {
 				require.Equal(t, i, c.Opaque)
 				var want []byte
 				if i%4 != 3 {
-					for _, r := range payloads[i].ranges {
-						want = append(want, r.Bytes...)
-						if r.Bytes == nil {
-							want = append(want, data[r.Offset:r.Offset+int64(r.Len)]...)
-						}
-					}
+					want = bytes.Join(payloads[i].ranges, nil)
 				}
 				require.True(t, bytes.Equal(want, c.Body), i)
 			}
@@ -200,25 +157,6 @@ func released(ps []*payload) (n int64) {
 		n += int64(p.released.Load())
 	}
 	return n
-}
-
-// Proves that a payload whose file is shorter than it says closes the connection instead of sending other bytes.
-func TestPayloadShortFile(t *testing.T) {
-	_, file := randomFile(t, 10<<10)
-	for _, n := range []int{20 << 10, 100 << 10} {
-		why := make(chan error, 1)
-		p := &payload{ranges: []remoting.Range{{File: file, Len: n}}}
-		_, addr := newServer(t, remoting.ServerOptions{Handler: handlerFuncs{
-			serve: func(c *remoting.Conn, req *codec.Command) {
-				c.ReplyPayload(req, codec.NewResponse(req, protocol.ResponseSuccess, ""), p)
-			},
-			closed: func(_ *remoting.Conn, err error) { why <- err },
-		}})
-		_, err := newClient(t, remoting.ClientOptions{}).Call(soon(t), addr, request("pull"))
-		require.ErrorIs(t, err, remoting.ErrClosed)
-		require.ErrorContains(t, <-why, "EOF")
-		require.EqualValues(t, 1, p.released.Load())
-	}
 }
 
 // Proves that the body of a call arrives whole and is released once: copied, gathered, signed, or rejected for its size.

@@ -64,11 +64,7 @@ func (s *sealed) read() (n int, err error) {
 }
 
 func (s *sealed) write(o *outbox, wait bool) (blocked bool, err error) {
-	if !o.started {
-		if err := o.spread(false); err != nil {
-			return false, err
-		}
-	}
+	o.spread()
 	for {
 		if s.out == nil {
 			if err := s.seal(o); err != nil {
@@ -91,7 +87,7 @@ func (s *sealed) seal(o *outbox) error {
 	var room [1][]byte
 	plain := 0
 	for plain < streamBytes {
-		iov, _, _ := o.next(room[:0])
+		iov, _ := o.next(room[:0])
 		if len(iov) == 0 {
 			break
 		}

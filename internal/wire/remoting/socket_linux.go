@@ -103,11 +103,7 @@ func (s *socket) stepRead(fd uintptr) bool {
 
 // write sends as much of o as the kernel takes. If some is left, it sets blocked; with wait it waits instead.
 func (s *socket) write(o *outbox, wait bool) (blocked bool, err error) {
-	if !o.started {
-		if err := o.spread(true); err != nil {
-			return false, err
-		}
-	}
+	o.spread()
 	s.out = o
 	step := s.writeTry
 	if wait {
@@ -152,24 +148,15 @@ func (s *socket) pumpPayloads(fd int) (blocked bool, err error) {
 // pumpThrough is pump with room for the ranges of one write.
 func (s *socket) pumpThrough(fd int, room [][]byte) (blocked bool, err error) {
 	for {
-		iov, file, more := s.out.next(room[:0])
-		if len(iov) == 0 && file == nil {
+		iov, more := s.out.next(room[:0])
+		if len(iov) == 0 {
 			return false, nil
 		}
 
 		var n int
 		switch {
-		case file != nil:
-			s.c.stats.sendfiles.Add(1)
-			n, err = unix.Sendfile(fd, file.fd, &file.offset, file.n)
-			if n > 0 {
-				// Sendfile has advanced the offset, and wrote below will do so again.
-				file.offset -= int64(n)
-			} else if err == nil {
-				return false, io.ErrUnexpectedEOF // the file ends before the payload does
-			}
 		case more:
-			// With MSG_MORE the kernel joins these bytes with the next ones, such as a head with its file.
+			// With MSG_MORE the kernel joins these bytes with the next ones.
 			n, err = unix.SendmsgBuffers(fd, iov, nil, nil, unix.MSG_MORE|unix.MSG_NOSIGNAL)
 		case len(iov) == 1:
 			n, err = sysWrite(fd, iov[0])

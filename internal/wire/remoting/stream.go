@@ -64,14 +64,10 @@ func (s *stream) write(o *outbox, wait bool) (blocked bool, err error) {
 	if !wait && s.deliver(o) {
 		return false, nil
 	}
-	if !o.started {
-		if err := o.spread(false); err != nil {
-			return false, err
-		}
-	}
+	o.spread()
 	var room [1][]byte
 	for {
-		iov, _, _ := o.next(room[:0])
+		iov, _ := o.next(room[:0])
 		if len(iov) == 0 {
 			return false, nil
 		}

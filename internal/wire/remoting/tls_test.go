@@ -40,16 +40,16 @@ func parties(t testing.TB, ca *certtest.CA, log *slog.Logger) (server, client *t
 }
 
 // Proves that one port serves clients with TLS and without at once, that requests go either way, and that bodies of all sizes, also
-// those that a plain connection sends with sendfile, arrive whole.
+// those that a plain connection gathers, arrive whole.
 func TestTLSAndPlainOnOnePort(t *testing.T) {
 	server, client := parties(t, certtest.NewCA(t), nil)
-	text, f := randomFile(t, 300_000)
+	text, _ := randomFile(t, 300_000)
 	_, addr := newServer(t, remoting.ServerOptions{TLS: server, Handler: handlerFuncs{serve: func(c *remoting.Conn, req *codec.Command) {
 		if string(req.Body) != "file" {
 			echo(c, req)
 			return
 		}
-		c.ReplyPayload(req, codec.NewResponse(req, protocol.ResponseSuccess, ""), &payload{ranges: []remoting.Range{{File: f, Len: len(text)}, {Bytes: text[:100]}}})
+		c.ReplyPayload(req, codec.NewResponse(req, protocol.ResponseSuccess, ""), &payload{ranges: [][]byte{text, text[:100]}})
 	}}})
 	var wg sync.WaitGroup
 	for _, config := range []*tls.Config{nil, client} {

@@ -9,13 +9,13 @@ import (
 
 // popBody is the records of a response. Those in a mapping stay there until it is sent.
 type popBody struct {
-	records []remoting.Range
+	records [][]byte
 	bytes   int
 	reads   []*engine.ReadResult // that records are borrowed from
 }
 
 func (b *popBody) add(rec []byte) {
-	b.records = append(b.records, remoting.Range{Bytes: rec})
+	b.records = append(b.records, rec)
 	b.bytes += len(rec)
 }
 

@@ -4,14 +4,10 @@ import (
 	"slices"
 
 	"rmq/engine"
-	"rmq/internal/wire/remoting"
 	"rmq/message"
 )
 
 // Gather fills op.ranges with the records, in as few ranges as possible, and returns their size in bytes.
-//
-// None is a range of a file: after sendfile the socket refers to the page cache until the client has read the bytes, so
-// a repair or truncation would change records on their way.
 func (op *PullOp) Gather(r *engine.ReadResult) (size int) {
 	op.ranges = op.ranges[:0]
 	bodies := r.HaveBodies()
@@ -29,14 +25,14 @@ func (op *PullOp) Gather(r *engine.ReadResult) (size int) {
 // addBytes adds rec. Records that are adjacent in memory become one range, as those of a producer's batch do.
 func (op *PullOp) addBytes(rec []byte) {
 	if n := len(op.ranges); n > 0 {
-		prev := op.ranges[n-1].Bytes
+		prev := op.ranges[n-1]
 		if end := len(prev); cap(prev) > end && &prev[:end+1][end] == &rec[0] {
-			op.ranges[n-1].Bytes = prev[:end+len(rec)]
+			op.ranges[n-1] = prev[:end+len(rec)]
 			return
 		}
 	}
-	op.ranges = append(op.ranges, remoting.Range{Bytes: rec})
+	op.ranges = append(op.ranges, rec)
 }
 
 // Ranges implements remoting.Payload.
-func (op *PullOp) Ranges() []remoting.Range { return op.ranges }
+func (op *PullOp) Ranges() [][]byte { return op.ranges }

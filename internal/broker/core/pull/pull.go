@@ -22,7 +22,6 @@ import (
 	"rmq/internal/wire/acl"
 	"rmq/internal/wire/codec"
 	"rmq/internal/wire/filter"
-	"rmq/internal/wire/remoting"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -80,7 +79,7 @@ func (p *PullParams) outdated() bool {
 	return now != nil && now != p.sub
 }
 
-// PullOp is a pull that is being answered. It comes from a pool, and is the [remoting.Payload] for the records that it
+// PullOp is a pull that is being answered. It comes from a pool, and is the remoting.Payload for the records that it
 // has found. It implements [job].
 type PullOp struct {
 	PullParams
@@ -103,8 +102,8 @@ type PullOp struct {
 	later    bool           // the client reads too slowly, and must repeat the pull
 	err      error          // of the read; records before it are still in result
 	resp     codec.PullResponse
-	ranges   []remoting.Range // the body of the answer, see gather
-	names    []byte           // scratch of note
+	ranges   [][]byte // the body of the answer, see gather
+	names    []byte   // scratch of note
 }
 
 // newPullPool returns a pool of pullOps. Their method values are bound here, because binding one allocates.

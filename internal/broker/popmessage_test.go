@@ -107,9 +107,9 @@ func TestPop(t *testing.T) {
 	other := connect(t, b)
 	go func() { waiting <- other.pop(popRequest("g", "t", time.Minute, eventually, "exp=b", "expType=TAG")) }()
 	require.Eventually(t, func() bool {
-		b.receive.PopHolds.Mu.Lock()
-		defer b.receive.PopHolds.Mu.Unlock()
-		return b.receive.PopHolds.N == 1
+		b.receive.PopHolds.Lock()
+		defer b.receive.PopHolds.Unlock()
+		return b.receive.PopHolds.Places == 1
 	}, eventually, time.Millisecond)
 	p.send("t", 0, "not this", "TAGS", "a")
 	p.send("t", 0, "this", "TAGS", "b")

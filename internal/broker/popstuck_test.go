@@ -254,15 +254,15 @@ func TestWaitingPopsAreShared(t *testing.T) {
 	require.Len(t, p.popOrdered(1), 1)
 	holds := p.b.receive.PopHolds
 	const free = 10
-	holds.Mu.Lock()
-	holds.N = receive.MaxPopHolds - free
-	holds.Mu.Unlock()
+	holds.Lock()
+	holds.Places = receive.MaxPopHolds - free
+	holds.Unlock()
 	waiting := func(n int) {
 		t.Helper()
 		require.Eventually(t, func() bool {
-			holds.Mu.Lock()
-			defer holds.Mu.Unlock()
-			return holds.N == receive.MaxPopHolds-free+n
+			holds.Lock()
+			defer holds.Unlock()
+			return holds.Places == receive.MaxPopHolds-free+n
 		}, eventually, time.Millisecond)
 	}
 

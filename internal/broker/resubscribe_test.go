@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -90,9 +91,9 @@ func TestHeldAfterResubscribe(t *testing.T) {
 	p.subscribe("m", "G", "T", protocol.ExpressionTag, "A", 1)
 	held := p.start(groupPull("G", "T", 1))
 	p.held(1)
-	b.pull.Holds.Mu.Lock()
-	late := b.pull.Holds.Table[pull.HoldKey{Topic: "T"}].Head.PullParams
-	b.pull.Holds.Mu.Unlock()
+	b.pull.Holds.Lock()
+	late := slices.Collect(b.pull.Holds.Table[pull.HoldKey{Topic: "T"}].All())[0].PullParams
+	b.pull.Holds.Unlock()
 	p.subscribe("m", "G", "T", protocol.ExpressionTag, "B", 2)
 	<-held
 	b.pull.Holds.Hold(&late, time.Now().Add(time.Hour))

@@ -45,6 +45,7 @@ func (svc *Service) popLite(c *remoting.Conn, req *codec.Command) *codec.Command
 	call := &liteCall{oneEach: h.OneEach}
 	call.popCall = popCall{
 		s:     svc.Pops,
+		lite:  call,
 		conn:  c,
 		req:   req,
 		began: time.Now(),
@@ -362,7 +363,7 @@ func (p *liteCall) wait() {
 	subs := p.s.svc.Lites.subs
 	holds := p.s.svc.PopHolds
 	end := func(no *reject.Error) {
-		holds.vacate(&p.popCall)
+		holds.leave(&p.popCall)
 		p.refuseWith(no)
 	}
 	left := p.poll.Left()
@@ -370,7 +371,7 @@ func (p *liteCall) wait() {
 		end(pollingOver)
 		return
 	}
-	if !holds.occupy(&p.popCall) {
+	if !holds.enter(&p.popCall) {
 		end(pollingFull)
 		return
 	}
@@ -398,21 +399,17 @@ func (p *liteCall) wait() {
 
 // Wake implements [lite.Waiter].
 func (p *liteCall) Wake() {
-	p.s.svc.PopHolds.vacate(&p.popCall)
+	p.s.svc.PopHolds.leave(&p.popCall)
 	p.s.svc.mux.Executors[rpc.FamilyPull].Offer(p)
 }
 
-// endWaiting ends the waiting calls that match.
-func (s *liteTopics) endWaiting(match func(p *popCall) bool) {
-	matches := func(w lite.Waiter) bool {
-		return match(&w.(*liteCall).popCall)
-	}
-	for _, w := range s.subs.LeaveAll(matches) {
-		p := w.(*liteCall)
+// leaveInbox ends the wait for news, and reports whether none have woken the call.
+func (p *liteCall) leaveInbox() bool {
+	left := p.s.svc.Lites.subs.Leave(p.reader, p)
+	if left {
 		p.timeout.Stop()
-		s.svc.PopHolds.vacate(&p.popCall)
-		p.refuseWith(pollingOver)
 	}
+	return left
 }
 
 // delivered finds the message of a lite topic that h names.

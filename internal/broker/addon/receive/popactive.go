@@ -55,7 +55,7 @@ func (t *heldTopic) activate(id int32) {
 	}
 }
 
-// activeOf returns the active queues of a call's group, and begins to track them if needed. Called with Mu held.
+// activeOf returns the active queues of a call's group, and begins to track them if needed. Called with the lock held.
 func (s *popHolds) activeOf(p *popCall) queueSet {
 	t := s.watch(p)
 	a := t.active[p.h.ConsumerGroup]
@@ -78,9 +78,9 @@ func (p *popCall) candidates(ids []int32, all bool) []int32 {
 		return append(ids, p.h.QueueID)
 	}
 	s := p.s.svc.PopHolds
-	s.Mu.Lock()
-	defer s.Mu.Unlock()
-	if all || s.closed || !p.tracksQueues() {
+	s.Lock()
+	defer s.Unlock()
+	if all || s.Closed || !p.tracksQueues() {
 		for id := range p.filter.Topic.ReadQueueNums {
 			ids = append(ids, id)
 		}
@@ -105,9 +105,9 @@ func (p *popCall) finished(q *pop.Queue) bool {
 	}
 
 	s := svc.PopHolds
-	s.Mu.Lock()
-	defer s.Mu.Unlock()
-	if !s.closed && p.tracksQueues() {
+	s.Lock()
+	defer s.Unlock()
+	if !s.Closed && p.tracksQueues() {
 		// The end is read again under the lock, so the arrival of any later message is yet to be reported.
 		if set := s.activeOf(p); atEnd() {
 			set[q.ID/64] &^= 1 << (q.ID % 64)

@@ -1,8 +1,8 @@
 package receive
 
 import (
+	"iter"
 	"slices"
-	"sync"
 	"time"
 
 	"rmq/engine"
@@ -18,18 +18,18 @@ import (
 // popHolds holds pops that have found nothing until a matching message arrives, a message is due for redelivery, or
 // they time out. Safe for concurrent use.
 type popHolds struct {
-	svc *Service
-
-	Mu     sync.Mutex
+	longpoll.Room[*popCall]
+	svc    *Service
 	topics map[string]*heldTopic
-	N      int // places that are taken, by pops of lite topics too
-	closed bool
+	lites  popLine // each of these also waits in the inbox of its client, which wakes it
 }
+
+type popLine = longpoll.Line[*popCall]
 
 // heldTopic has the pops that wait for messages of one topic.
 type heldTopic struct {
 	watched int32                   // the store reports arrivals in the queues with lower ids
-	groups  map[string][]*popCall   // oldest first
+	groups  map[string]*popLine     // the sweep removes empty ones
 	active  map[string]activeQueues // by group, since the last sweep
 	idle    int                     // sweeps since the last long poll
 }
@@ -43,6 +43,7 @@ const (
 
 func newPopHolds(svc *Service) *popHolds {
 	return &popHolds{
+		Room:   longpoll.Room[*popCall]{Memory: svc.Memory, Price: memory.WaitingPop},
 		svc:    svc,
 		topics: map[string]*heldTopic{},
 	}
@@ -54,95 +55,65 @@ var (
 	pollingFull = reject.New(protocol.ResponsePollingFull, "too many pops wait for messages: ask again later")
 )
 
-// occupy gives a call its places among those that wait, and reports whether there are any. A connection gets no more
-// than stay free, so that it cannot keep others out.
-func (s *popHolds) occupy(p *popCall) bool {
+// enter puts a call into its line, and reports whether there is room. A connection gets no more places than stay free, so
+// that it cannot keep others out.
+func (s *popHolds) enter(p *popCall) bool {
 	size := 0
 	for _, f := range p.req.Ext {
 		size += len(f.Key) + len(f.Value)
 	}
 	places := 1 + size/popPlaceBytes
 
-	s.Mu.Lock()
-	defer s.Mu.Unlock()
-	cs := p.cs
-	noMemory := cs.popPlaces+places > longpoll.Granted && !s.svc.Memory.Fits(memory.WaitingPop)
-	if s.closed || noMemory || cs.popPlaces+places > MaxPopHolds-s.N {
+	s.Lock()
+	defer s.Unlock()
+	c := &p.cs.held
+	if s.Closed || !s.Fits(c, places) || c.Places+places > MaxPopHolds-s.Places {
 		return false
 	}
-	p.places = places
-	cs.popPlaces += places
-	s.N += places
-	s.svc.Memory.Charge(memory.WaitingPop, places)
+	line := &s.lites
+	if p.lite == nil {
+		groups := s.watch(p).groups
+		if line = groups[p.h.ConsumerGroup]; line == nil {
+			line = &popLine{}
+			groups[p.h.ConsumerGroup] = line
+		}
+	}
+	s.Enter(p, &p.hold, c, line, places)
 	return true
 }
 
-// vacate frees the places of a call, if it has any.
-func (s *popHolds) vacate(p *popCall) {
-	s.Mu.Lock()
-	defer s.Mu.Unlock()
-	s.vacateLocked(p)
+// leave takes a call out of its line, and reports whether it was there.
+func (s *popHolds) leave(p *popCall) bool {
+	s.Lock()
+	defer s.Unlock()
+	return s.Leave(&p.hold)
 }
 
-func (s *popHolds) vacateLocked(p *popCall) {
-	s.N -= p.places
-	s.svc.Memory.Charge(memory.WaitingPop, -p.places)
-	p.cs.popPlaces -= p.places
-	p.places = 0
-}
-
-// drop forgets the waiting calls of a connection that has ended.
-func (s *popHolds) drop(cs *popConn) {
-	s.Mu.Lock()
-	if cs.popPlaces == 0 {
-		s.Mu.Unlock()
-		return
-	}
-	ofConn := func(p *popCall) bool {
-		if p.cs != cs {
-			return false
-		}
-		s.vacateLocked(p)
-		return true
-	}
-	for _, t := range s.topics {
-		for group, waiting := range t.groups {
-			t.groups[group] = slices.DeleteFunc(waiting, ofConn)
-			if len(t.groups[group]) == 0 {
-				delete(t.groups, group)
-			}
+// end rejects the waiting calls in all that match accepts.
+func (s *popHolds) end(all iter.Seq[*popCall], no *reject.Error, match func(p *popCall) bool) {
+	var calls []*popCall
+	s.Lock()
+	for p := range all {
+		if match(p) {
+			calls = append(calls, p)
 		}
 	}
-	others := cs.popPlaces > 0
-	s.Mu.Unlock()
-
-	if others {
-		s.svc.Lites.endWaiting(func(p *popCall) bool {
-			return p.cs == cs
-		})
+	s.Unlock()
+	for _, p := range calls {
+		// The inbox goes first: if it has woken the call, the call must take its news.
+		if (p.lite == nil || p.lite.leaveInbox()) && s.leave(p) {
+			p.refuseWith(no)
+		}
 	}
 }
+
+func everyPop(*popCall) bool { return true }
 
 // cancelPop answers CANCEL_POP. A pop whose client has gone would keep its memory, and take messages from the others.
 func (svc *Service) cancelPop(x *rpc.Exchange, h *codec.CancelPopHeader) error {
 	cs := svc.Conns.Of(rpc.StateOf(x.Conn))
-	meant := func(call *popCall) bool {
-		return call.cs == cs && call.req.Opaque == h.Opaque
-	}
-
 	cs.leaveLine(h.Opaque)
-	s := svc.PopHolds
-	s.Mu.Lock()
-	call := s.leave(s.topics[h.Topic], h.ConsumerGroup, meant)
-	others := cs.popPlaces > 0
-	s.Mu.Unlock()
-
-	switch {
-	case call != nil:
-		call.refuseWith(pollingOver)
-	case h.Lite && others:
-		svc.Lites.endWaiting(meant)
-	}
+	svc.PopHolds.end(cs.held.All(), pollingOver, func(p *popCall) bool { return p.req.Opaque == h.Opaque })
 	return nil
 }
 
@@ -158,36 +129,27 @@ func (s *popHolds) hold(p *popCall) {
 	case p.poll.Over(time.Now()):
 		p.refuseWith(pollingOver)
 		return
-	case !s.occupy(p):
+	case !s.enter(p):
 		p.refuseWith(pollingFull)
 		return
 	}
-
-	topic := p.h.Topic
-	group := p.h.ConsumerGroup
-	s.Mu.Lock()
-	if s.closed {
-		s.Mu.Unlock()
-		p.refuseWith(pollingFull)
-		return
-	}
-	t := s.watch(p)
-	t.groups[group] = append(t.groups[group], p)
-	s.Mu.Unlock()
 
 	// A message that arrived between the read of the queues and the watch wakes no call, so check once more.
-	if p.more() || p.poll.Over(time.Now()) {
-		s.wake(topic, group, func(other *popCall) bool {
-			return other == p
-		})
+	s.check(p, time.Now())
+}
+
+// check wakes a held call if it has messages, or its wait is over.
+func (s *popHolds) check(p *popCall, now time.Time) {
+	if (p.poll.Over(now) || p.more()) && s.leave(p) {
+		s.run(p)
 	}
 }
 
-// watch has the store report arrivals in the topic of a call. Called with Mu held.
+// watch has the store report arrivals in the topic of a call. Called with the lock held.
 func (s *popHolds) watch(p *popCall) *heldTopic {
 	t := s.topics[p.h.Topic]
 	if t == nil {
-		t = &heldTopic{groups: map[string][]*popCall{}, active: map[string]activeQueues{}}
+		t = &heldTopic{groups: map[string]*popLine{}, active: map[string]activeQueues{}}
 		s.topics[p.h.Topic] = t
 	}
 	for ; t.watched < p.filter.Topic.ReadQueueNums; t.watched++ {
@@ -233,13 +195,11 @@ func (p *popCall) more() bool {
 
 // Waiting returns the number of held pops of a group for a queue. Pops that take from any queue have an id below 0.
 func (s *popHolds) Waiting(topic, group string, queue int32) (n int32) {
-	s.Mu.Lock()
-	defer s.Mu.Unlock()
-	if t := s.topics[topic]; t != nil {
-		for _, p := range t.groups[group] {
-			if p.h.QueueID == queue {
-				n++
-			}
+	s.Lock()
+	defer s.Unlock()
+	for p := range s.line(topic, group).All() {
+		if p.h.QueueID == queue {
+			n++
 		}
 	}
 	return n
@@ -273,52 +233,49 @@ func (s *popHolds) passOn(p *popCall) {
 
 // holds reports whether match accepts a held call of a group.
 func (s *popHolds) holds(topic, group string, match func(p *popCall) bool) bool {
-	s.Mu.Lock()
-	defer s.Mu.Unlock()
-	t := s.topics[topic]
-	return t != nil && slices.ContainsFunc(t.groups[group], match)
+	s.Lock()
+	defer s.Unlock()
+	return first(s.line(topic, group), match) != nil
 }
 
 // wake runs the first held call of a group that match accepts.
 func (s *popHolds) wake(topic, group string, match func(p *popCall) bool) {
-	s.Mu.Lock()
-	p := s.leave(s.topics[topic], group, match)
-	s.Mu.Unlock()
-	s.run(p)
+	s.Lock()
+	p := first(s.line(topic, group), match)
+	woken := p != nil && s.Leave(&p.hold)
+	s.Unlock()
+	if woken {
+		s.run(p)
+	}
 }
 
-// leave removes and returns the first call of a group that match accepts, nil if there is none. Called with mu held.
-func (s *popHolds) leave(t *heldTopic, group string, match func(p *popCall) bool) *popCall {
-	if t == nil {
-		return nil
-	}
-	waiting := t.groups[group]
-	for i, p := range waiting {
-		if !match(p) {
-			continue
-		}
-		s.vacateLocked(p)
-		if len(waiting) == 1 {
-			delete(t.groups, group)
-			return p
-		}
-		t.groups[group] = append(waiting[:i:i], waiting[i+1:]...)
-		return p
+// line returns the held calls of a group, or nil. Called with the lock held.
+func (s *popHolds) line(topic, group string) *popLine {
+	if t := s.topics[topic]; t != nil {
+		return t.groups[group]
 	}
 	return nil
 }
 
-// run hands a woken call to the pull executor. p may be nil.
-func (s *popHolds) run(p *popCall) {
-	if p != nil {
-		s.svc.mux.Executors[rpc.FamilyPull].Offer(p)
+// first returns the oldest call that match accepts, or nil.
+func first(line *popLine, match func(p *popCall) bool) *popCall {
+	for p := range line.All() {
+		if match(p) {
+			return p
+		}
 	}
+	return nil
+}
+
+// run hands a woken call to the pull executor.
+func (s *popHolds) run(p *popCall) {
+	s.svc.mux.Executors[rpc.FamilyPull].Offer(p)
 }
 
 // arrive wakes one call of each group whose filter matches a new message, and reports whether others still wait for its
 // topic. It runs on the dispatcher of the store and does not block.
 func (s *popHolds) arrive(a *engine.Arrival) (waiting bool) {
-	s.Mu.Lock()
+	s.Lock()
 	var woken []*popCall
 	if t := s.topics[string(a.Topic)]; t != nil {
 		t.activate(a.QueueID)
@@ -326,14 +283,15 @@ func (s *popHolds) arrive(a *engine.Arrival) (waiting bool) {
 			inQueue := p.h.QueueID < 0 || p.h.QueueID == a.QueueID
 			return inQueue && p.filter.Takes(a)
 		}
-		for group := range t.groups {
-			if p := s.leave(t, group, matches); p != nil {
+		for _, line := range t.groups {
+			if p := first(line, matches); p != nil {
+				s.Leave(&p.hold)
 				woken = append(woken, p)
 			}
+			waiting = waiting || !line.Empty()
 		}
-		waiting = len(t.groups) > 0
 	}
-	s.Mu.Unlock()
+	s.Unlock()
 
 	for _, p := range woken {
 		s.run(p)
@@ -343,15 +301,17 @@ func (s *popHolds) arrive(a *engine.Arrival) (waiting bool) {
 
 // sweep answers calls that have timed out, and wakes those for which messages are due for redelivery.
 func (s *popHolds) sweep(now time.Time) {
-	s.Mu.Lock()
+	s.Lock()
 	var due []*popCall
 	for name, t := range s.topics {
-		for _, waiting := range t.groups {
+		for group, line := range t.groups {
 			// Of the calls that wait for the same queues, one is enough to check for redeliveries.
-			first := waiting[0]
-			due = append(due, first)
-			for _, p := range waiting[1:] {
-				if p.poll.Over(now) || p.h.QueueID != first.h.QueueID {
+			oldest := first(line, everyPop)
+			if oldest == nil {
+				delete(t.groups, group)
+			}
+			for p := range line.All() {
+				if p == oldest || p.poll.Over(now) || p.h.QueueID != oldest.h.QueueID {
 					due = append(due, p)
 				}
 			}
@@ -366,34 +326,27 @@ func (s *popHolds) sweep(now time.Time) {
 			delete(s.topics, name)
 		}
 	}
-	s.Mu.Unlock()
+	s.Unlock()
 
 	for _, p := range due {
-		if p.poll.Over(now) || p.more() {
-			s.wake(p.h.Topic, p.h.ConsumerGroup, func(other *popCall) bool {
-				return other == p
-			})
-		}
+		s.check(p, now)
 	}
 }
 
 // close answers all held calls. Later ones are refused.
 func (s *popHolds) close() {
-	s.Mu.Lock()
-	s.closed = true
+	s.Lock()
+	s.Closed = true
 	var all []*popCall
 	for name, t := range s.topics {
-		for _, waiting := range t.groups {
-			all = append(all, waiting...)
+		for _, line := range t.groups {
+			all = slices.AppendSeq(all, line.All())
 		}
 		for id := range t.watched {
 			s.svc.store.Unwatch(name, id)
 		}
 	}
 	clear(s.topics)
-	s.Mu.Unlock()
-
-	for _, p := range all {
-		p.refuseWith(reject.New(protocol.ResponsePollingTimeout, "the broker is shutting down"))
-	}
+	s.Unlock()
+	s.end(slices.Values(all), reject.New(protocol.ResponsePollingTimeout, "the broker is shutting down"), everyPop)
 }

@@ -67,7 +67,8 @@ type popCall struct {
 	// oneQueue is set for an ordered push consumer. It works through a response message by message, and retries in place, so
 	// one that fails would hold up the other queues of its response.
 	oneQueue bool
-	places   int // that it takes while it waits; under the lock of popHolds
+	hold     longpoll.Hold[*popCall]
+	lite     *liteCall // of which this is a part, if any
 
 	user  string       // whose quota applies
 	grant quota.Grant  // from reserve until settle or a rejection

@@ -14,6 +14,7 @@ import (
 	"rmq/internal/broker/core/env"
 	"rmq/internal/broker/core/feature"
 	"rmq/internal/broker/core/lead"
+	"rmq/internal/broker/core/longpoll"
 	"rmq/internal/broker/core/metadata"
 	"rmq/internal/broker/core/msgstore"
 	"rmq/internal/broker/core/names"
@@ -67,7 +68,7 @@ type popConn struct {
 	inLine map[int32]bool // the opaques of the pops that wait for a quota, unless they are cancelled
 	left   leaver         // its client, if that has said goodbye
 
-	popPlaces int // of its waiting pops; guarded by the lock of popHolds
+	held longpoll.Conn[*popCall] // guarded by the lock of popHolds
 }
 
 // New makes the feature and registers it with the tables, with sends, and with the progress of groups.
@@ -231,14 +232,14 @@ func (svc *Service) Sweep(now time.Time) {
 	// Pops of lite topics have timers for their deadlines, so only a change of rights makes them worth a look.
 	if rules := svc.meta.Users.Guard.Rules(); rules != svc.sweptRules {
 		svc.sweptRules = rules
-		svc.Lites.endWaiting(func(p *popCall) bool { return p.poll.Over(now) })
+		svc.PopHolds.end(svc.PopHolds.lites.All(), pollingOver, func(p *popCall) bool { return p.poll.Over(now) })
 	}
 }
 
 // Disconnect implements [feature.Feature].
 func (svc *Service) Disconnect(c *rpc.Conn) {
 	cs := svc.Conns.Of(c)
-	svc.PopHolds.drop(cs)
+	svc.PopHolds.end(cs.held.All(), pollingOver, everyPop)
 	svc.Pops.doubt(cs)
 }
 

@@ -1,4 +1,4 @@
-// Package longpoll decides how long a request waits for messages. Pulls, pops and pops of lite topics share it; each
+// Package longpoll holds requests that wait for messages. Pulls, pops and pops of lite topics share it; each
 // has its own rule for the messages that wake it.
 package longpoll
 
@@ -11,9 +11,6 @@ import (
 
 // maxPollMillis bounds the wait of any request, in milliseconds.
 const maxPollMillis = 10 * 60 * 1000
-
-// Granted requests of a connection may wait even while memory is full.
-const Granted = 16
 
 // Time returns for how long a request waits that asks for so many milliseconds.
 func Time(millis int64) time.Duration {

@@ -2,7 +2,6 @@ package pull
 
 import (
 	"cmp"
-	"sync"
 	"time"
 
 	"rmq/engine"
@@ -21,13 +20,10 @@ import (
 // PullOp.finish adds a pull. The store's dispatcher calls arrive for each record of a queue that has held pulls, and
 // Sweep finds those that have timed out. A woken pull goes to the pull executor, which calls heldPull.Run.
 type PullRequestHold struct {
-	svc *Service
-
-	Mu     sync.Mutex
-	Table  map[HoldKey]*heldQueue
-	n      int       // held pulls
-	swept  time.Time // the time of the last sweep
-	closed bool
+	longpoll.Room[*heldPull]
+	svc   *Service
+	Table map[HoldKey]*heldQueue
+	swept time.Time // the time of the last sweep
 }
 
 // HoldKey identifies the queue for which pulls are held.
@@ -39,24 +35,17 @@ type HoldKey struct {
 // heldQueue lists the pulls held for one queue. It is kept for a while when empty, because the pulls of consumers that
 // keep up come and go with every message.
 type heldQueue struct {
-	key        HoldKey
-	Head, tail *heldPull
-	idle       int // sweeps that found it empty
+	longpoll.Line[*heldPull]
+	idle int // sweeps that found it empty
 }
 
-// heldPull is one held pull. It is in two doubly linked lists:
-//
-//	of its queue:       heldQueue.Head ⇄ … prev ⇄ h ⇄ next … ⇄ heldQueue.tail
-//	of its connection:  … older ⇄ h ⇄ newer … ⇄ pullConn.held
+// heldPull is one held pull.
 type heldPull struct {
 	PullParams
 	wait   longpoll.Poll
 	grant  quota.Grant // if it has waited for a quota
 	passed bool        // a message has arrived that its filter skips; guarded by the lock of PullRequestHold
-
-	queue        *heldQueue // nil once it has left
-	prev, next   *heldPull
-	older, newer *heldPull
+	hold   longpoll.Hold[*heldPull]
 }
 
 // Times of the hold.
@@ -69,6 +58,7 @@ const (
 
 func newPullRequestHold(svc *Service) *PullRequestHold {
 	return &PullRequestHold{
+		Room:  longpoll.Room[*heldPull]{Memory: svc.Memory, Price: memory.WaitingPull},
 		svc:   svc,
 		Table: map[HoldKey]*heldQueue{},
 	}
@@ -76,23 +66,19 @@ func newPullRequestHold(svc *Service) *PullRequestHold {
 
 // Len returns the number of held pulls.
 func (s *PullRequestHold) Len() int {
-	s.Mu.Lock()
-	defer s.Mu.Unlock()
-	return s.n
+	s.Lock()
+	defer s.Unlock()
+	return s.Places
 }
 
 // admit returns why a connection cannot have another held pull.
 func (s *PullRequestHold) admit(cs *pullConn) error {
-	if s.svc.Memory.Fits(memory.WaitingPull) {
-		return nil
+	if s.Memory.Fits(s.Price) {
+		return nil // without the lock
 	}
-	s.Mu.Lock()
-	defer s.Mu.Unlock()
-	held := 0
-	for h := cs.held; h != nil && held < longpoll.Granted; h = h.older {
-		held++
-	}
-	if held < longpoll.Granted {
+	s.Lock()
+	defer s.Unlock()
+	if s.Fits(&cs.held, 1) {
 		return nil
 	}
 	return s.svc.Memory.Lacks(memory.WaitingPull, "further waiting pulls")
@@ -103,26 +89,25 @@ func (s *PullRequestHold) Hold(p *PullParams, deadline time.Time) {
 	h := p.held(deadline)
 	key := HoldKey{p.Topic.TopicName, p.queueID}
 
-	s.Mu.Lock()
+	s.Lock()
 	if p.cs.gone {
-		s.Mu.Unlock()
+		s.Unlock()
 		return
 	}
-	if s.closed {
-		s.Mu.Unlock()
+	if s.Closed {
+		s.Unlock()
 		h.Run()
 		return
 	}
 	q := s.Table[key]
 	if q == nil {
-		q = &heldQueue{key: key}
+		q = &heldQueue{}
 		s.Table[key] = q
 		s.svc.store.Watch(key.Topic, key.Queue)
 	}
-	q.push(h)
-	s.n++
-	s.svc.Memory.Charge(memory.WaitingPull, 1)
-	s.Mu.Unlock()
+	q.idle = 0
+	s.Enter(h, &h.hold, &p.cs.held, &q.Line, 1)
+	s.Unlock()
 
 	// Nothing announces a message that arrived between the empty read and the watch, nor a reset or a new subscription
 	// in that time. Check for them now that the pull is in the table.
@@ -132,82 +117,22 @@ func (s *PullRequestHold) Hold(p *PullParams, deadline time.Time) {
 		s.svc.clients.Offsets.HasReset(p.Group.GroupName, key.Topic, key.Queue) ||
 		h.outdated()
 	if missed {
-		s.Mu.Lock()
-		left := s.leave(h)
-		s.Mu.Unlock()
+		s.Lock()
+		left := s.Leave(&h.hold)
+		s.Unlock()
 		if left {
 			s.wake(h)
 		}
 	}
 }
 
-// push appends h to the list of q and to that of its connection. Called with the lock of PullRequestHold held.
-func (q *heldQueue) push(h *heldPull) {
-	h.queue = q
-	h.prev = q.tail
-	if q.tail == nil {
-		q.Head = h
-	} else {
-		q.tail.next = h
-	}
-	q.tail = h
-	q.idle = 0
-
-	h.older = h.cs.held
-	if h.older != nil {
-		h.older.newer = h
-	}
-	h.cs.held = h
-}
-
-// leave removes h from both lists, or returns false if another goroutine already has. Called with mu held.
-func (s *PullRequestHold) leave(h *heldPull) bool {
-	q := h.queue
-	if q == nil {
-		return false
-	}
-
-	// Unlink h from its queue.
-	if h.prev == nil {
-		q.Head = h.next
-	} else {
-		h.prev.next = h.next
-	}
-	if h.next == nil {
-		q.tail = h.prev
-	} else {
-		h.next.prev = h.prev
-	}
-
-	// Unlink h from its connection, which points at the newest pull only.
-	if h.newer == nil {
-		h.cs.held = h.older
-	} else {
-		h.newer.older = h.older
-	}
-	if h.older != nil {
-		h.older.newer = h.newer
-	}
-
-	h.queue = nil
-	h.prev = nil
-	h.next = nil
-	h.older = nil
-	h.newer = nil
-	s.n--
-	s.svc.Memory.Charge(memory.WaitingPull, -1)
-	return true
-}
-
-// pick removes the matching pulls from q and prepends them to woken, a list linked by next. Called with mu held.
-func (s *PullRequestHold) pick(q *heldQueue, woken *heldPull, match func(h *heldPull) bool) *heldPull {
-	for h := q.Head; h != nil; {
-		next := h.next
-		if match(h) && s.leave(h) {
-			h.next = woken
-			woken = h
+// pick takes the matching pulls out of q, and appends them to woken. Called with the lock held.
+func (s *PullRequestHold) pick(q *heldQueue, woken []*heldPull, match func(h *heldPull) bool) []*heldPull {
+	for h := range q.All() {
+		if match(h) {
+			s.Leave(&h.hold)
+			woken = append(woken, h)
 		}
-		h = next
 	}
 	return woken
 }
@@ -218,33 +143,33 @@ func everyPull(*heldPull) bool { return true }
 // Arrive wakes the pulls that match a new record, and reports whether others still wait for its queue. It runs on the
 // dispatcher of the store and does not block.
 func (s *PullRequestHold) Arrive(a *engine.Arrival) (waiting bool) {
-	s.Mu.Lock()
-	var woken *heldPull
+	s.Lock()
+	woken := make([]*heldPull, 0, 64) // on the stack
 	// This does not call wakeQueue, because passing the topic as a string would copy it.
 	if q := s.Table[HoldKey{string(a.Topic), a.QueueID}]; q != nil {
-		woken = s.pick(q, nil, func(h *heldPull) bool {
+		woken = s.pick(q, woken, func(h *heldPull) bool {
 			if a.QueueOffset < h.offset || h.beyond {
 				return false
 			}
 			h.passed = true
 			return h.Takes(a)
 		})
-		waiting = q.Head != nil
+		waiting = !q.Empty()
 	}
-	s.Mu.Unlock()
-	s.wakeAll(woken)
+	s.Unlock()
+	s.wake(woken...)
 	return waiting
 }
 
 // wakeQueue wakes the matching pulls of one queue.
 func (s *PullRequestHold) wakeQueue(topic string, queue int32, match func(h *heldPull) bool) {
-	s.Mu.Lock()
-	var woken *heldPull
+	s.Lock()
+	var woken []*heldPull
 	if q := s.Table[HoldKey{topic, queue}]; q != nil {
 		woken = s.pick(q, nil, match)
 	}
-	s.Mu.Unlock()
-	s.wakeAll(woken)
+	s.Unlock()
+	s.wake(woken...)
 }
 
 // resubscribed wakes a group's pulls of a topic after a heartbeat has replaced the subscription. The members then pull
@@ -259,48 +184,40 @@ func (s *PullRequestHold) resubscribed(group string, topic *protocol.TopicConfig
 
 // wakeBeyond wakes the pulls that wait for a leader. It is called when there is one.
 func (s *PullRequestHold) wakeBeyond() {
-	s.Mu.Lock()
-	var woken *heldPull
+	s.Lock()
+	var woken []*heldPull
 	for _, q := range s.Table {
 		woken = s.pick(q, woken, func(h *heldPull) bool {
 			return h.beyond
 		})
 	}
-	s.Mu.Unlock()
-	s.wakeAll(woken)
+	s.Unlock()
+	s.wake(woken...)
 }
 
-// wakeAll wakes the pulls in a list that pick has built.
-func (s *PullRequestHold) wakeAll(h *heldPull) {
-	for h != nil {
-		next := h.next
-		h.next = nil
-		s.wake(h)
-		h = next
+// wake submits pulls to their executors, or refuses them if those are full.
+func (s *PullRequestHold) wake(pulls ...*heldPull) {
+	for _, h := range pulls {
+		s.svc.mux.Executors[h.family()].Offer(h)
 	}
-}
-
-// wake submits h to its pull executor, or refuses it if the executor is full.
-func (s *PullRequestHold) wake(h *heldPull) {
-	s.svc.mux.Executors[h.family()].Offer(h)
 }
 
 // Sweep wakes the pulls whose wait is over, and forgets idle queues.
 func (s *PullRequestHold) Sweep(now time.Time) {
-	s.Mu.Lock()
+	s.Lock()
 	if now.Sub(s.swept) < holdSweep {
-		s.Mu.Unlock()
+		s.Unlock()
 		return
 	}
 	s.swept = now
 
-	var woken *heldPull
+	var woken []*heldPull
 	for key, q := range s.Table {
 		woken = s.pick(q, woken, func(h *heldPull) bool {
 			lags := h.passed && now.Sub(h.began) >= HoldPassed
 			return lags || h.wait.Over(now)
 		})
-		if q.Head != nil {
+		if !q.Empty() {
 			continue
 		}
 		q.idle++
@@ -309,37 +226,34 @@ func (s *PullRequestHold) Sweep(now time.Time) {
 			s.svc.store.Unwatch(key.Topic, key.Queue)
 		}
 	}
-	s.Mu.Unlock()
-	s.wakeAll(woken)
+	s.Unlock()
+	s.wake(woken...)
 }
 
 // drop forgets the pulls of a connection that has closed.
 func (s *PullRequestHold) drop(cs *pullConn) {
-	s.Mu.Lock()
-	defer s.Mu.Unlock()
+	s.Lock()
+	defer s.Unlock()
 	cs.gone = true
-	for cs.held != nil {
-		s.leave(cs.held)
+	for h := range cs.held.All() {
+		s.Leave(&h.hold)
 	}
 }
 
 // close answers all pulls as if they had timed out. Later pulls are not held.
 func (s *PullRequestHold) close() {
-	s.Mu.Lock()
-	s.closed = true
-	var woken *heldPull
+	s.Lock()
+	s.Closed = true
+	var woken []*heldPull
 	for key, q := range s.Table {
 		woken = s.pick(q, woken, everyPull)
 		delete(s.Table, key)
 		s.svc.store.Unwatch(key.Topic, key.Queue)
 	}
-	s.Mu.Unlock()
+	s.Unlock()
 
-	for h := woken; h != nil; {
-		next := h.next
-		h.next = nil
+	for _, h := range woken {
 		h.Run()
-		h = next
 	}
 }
 

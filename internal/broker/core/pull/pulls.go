@@ -9,6 +9,7 @@ import (
 	"rmq/internal/broker/core/env"
 	"rmq/internal/broker/core/feature"
 	"rmq/internal/broker/core/lead"
+	"rmq/internal/broker/core/longpoll"
 	"rmq/internal/broker/core/metadata"
 	"rmq/internal/broker/core/msgstore"
 	"rmq/internal/broker/core/rpc"
@@ -44,8 +45,8 @@ type pullConn struct {
 	pull codec.PullHeader // owned by the reader of the connection
 
 	// Guarded by the lock of PullRequestHold.
-	held *heldPull // the newest held pull
-	gone bool      // the connection has closed
+	held longpoll.Conn[*heldPull]
+	gone bool // the connection has closed
 }
 
 // New makes the feature.

@@ -168,29 +168,6 @@ func (s *Subscriptions) Leave(r Reader, w Waiter) bool {
 	return len(b.waiting) < n
 }
 
-// LeaveAll takes the requests that match out of all inboxes, and returns them.
-func (s *Subscriptions) LeaveAll(match func(w Waiter) bool) (left []Waiter) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	leave := func(b *inbox) {
-		b.waiting = slices.DeleteFunc(b.waiting, func(w Waiter) bool {
-			if !match(w) {
-				return false
-			}
-			left = append(left, w)
-			return true
-		})
-	}
-	for g := range s.groups() {
-		leave(&g.all)
-		for _, m := range g.members {
-			leave(&m.inbox)
-		}
-	}
-	return left
-}
-
 // Gave records the attempt with which a client got messages. Clients repeat an attempt until they have its answer.
 func (s *Subscriptions) Gave(r Reader, attempt string) {
 	s.mu.Lock()

@@ -14,6 +14,7 @@ import (
 	"rmq/internal/bench/driver/wire"
 	"rmq/internal/bench/harness"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/measure/factor"
 	"rmq/internal/measure/results"
 )
 
@@ -26,7 +27,7 @@ func BenchmarkMatrix(b *testing.B) {
 	out, err := build.CombinedOutput()
 	require.NoError(b, err, "%s", out)
 
-	for _, flush := range harness.Flushes {
+	for _, flush := range factor.Flushes {
 		for _, repl := range []string{"none", "async", "sync", "raft"} {
 			for _, topics := range []int{1, 256} {
 				b.Run(fmt.Sprintf("flush=%s/repl=%s/topics=%d", flush, repl, topics), func(b *testing.B) {
@@ -40,8 +41,8 @@ func BenchmarkMatrix(b *testing.B) {
 
 // BenchmarkWrite is the ways to write, on the engine in this process, with 64 synchronous producers of 1 KiB.
 func BenchmarkWrite(b *testing.B) {
-	for _, flush := range harness.Flushes {
-		for _, write := range harness.Writes {
+	for _, flush := range factor.Flushes {
+		for _, write := range factor.Writes {
 			b.Run(fmt.Sprintf("flush=%s/write=%s", flush, write), func(b *testing.B) {
 				if write == "direct" && !labtest.HasDirectIO(b) {
 					b.Skip("the temporary directory has no direct I/O")

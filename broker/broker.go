@@ -1,6 +1,6 @@
 // Package broker runs a broker inside a Go program: the one of mqbroker, without its gRPC port and its console.
 //
-//	s, _, err := broker.LoadConfig(broker.LoadOptions{Text: []byte("storePathRootDir=/data/store")})
+//	s, _, err := conf.LoadConfig(conf.LoadOptions{Text: []byte("storePathRootDir=/data/store")})
 //	b, err := broker.New(broker.Options{Settings: s})
 //	err = b.Start(ctx)
 //	defer b.Shutdown(ctx)
@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"rmq/internal/broker"
+	"rmq/internal/broker/core/conf"
 )
 
 // LoadOptions are the sources of a configuration.
@@ -27,11 +28,11 @@ type LoadOptions struct {
 }
 
 // Settings are a checked configuration.
-type Settings struct{ loaded *broker.Settings }
+type Settings struct{ loaded *conf.Settings }
 
 // LoadConfig reads, completes and checks a configuration. The error names every wrong key; the notices are for the log.
 func LoadConfig(o LoadOptions) (_ *Settings, notices []string, _ error) {
-	loaded, all, err := broker.LoadConfig(broker.LoadOptions{File: o.File, Text: o.Text, Strict: o.Strict, Getenv: o.Getenv})
+	loaded, all, err := conf.LoadConfig(conf.LoadOptions{File: o.File, Text: o.Text, Strict: o.Strict, Getenv: o.Getenv})
 	for _, n := range all {
 		notices = append(notices, n.String())
 	}

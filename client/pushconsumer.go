@@ -344,7 +344,7 @@ func (p *PushConsumer) stop(ctx context.Context) (leave func() error) {
 		p.trace.flush(ctx)
 	}
 
-	queues := p.assigned()
+	queues := p.Assigned()
 	var locked []MessageQueue
 	if p.opt.Ordered && p.opt.Model == Clustering {
 		locked = slices.Concat(queues, p.owed)
@@ -356,10 +356,6 @@ func (p *PushConsumer) stop(ctx context.Context) (leave func() error) {
 
 // Assigned returns the queues that are assigned to the consumer now, in order.
 func (p *PushConsumer) Assigned() []MessageQueue {
-	return p.assigned()
-}
-
-func (p *PushConsumer) assigned() []MessageQueue {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.SortedFunc(maps.Keys(p.queues), MessageQueue.Compare)
@@ -444,7 +440,7 @@ func (p *PushConsumer) rebalance(ctx context.Context) (settled bool) {
 
 	// Only a rebalance adds queues, so the list stays complete.
 	has := map[string][]MessageQueue{}
-	for _, q := range p.assigned() {
+	for _, q := range p.Assigned() {
 		has[q.Topic] = append(has[q.Topic], q)
 	}
 	for topic, sub := range subs {
@@ -474,7 +470,7 @@ func (p *PushConsumer) rebalance(ctx context.Context) (settled bool) {
 
 // release gives up the queues for which f is true. Their pulls stop, their offsets are stored and their locks returned.
 func (p *PushConsumer) release(f func(MessageQueue) bool) {
-	for _, q := range p.assigned() {
+	for _, q := range p.Assigned() {
 		if f(q) {
 			p.drop(q)
 		}
@@ -640,5 +636,5 @@ func (p *PushConsumer) startQueue(q MessageQueue, sub *subscription, start int64
 
 // commit stores offsets every CommitInterval.
 func (p *PushConsumer) commit(ctx context.Context) error {
-	return p.c.commitEvery(ctx, p.opt.CommitInterval, p.opt.Group, p.store, p.assigned)
+	return p.c.commitEvery(ctx, p.opt.CommitInterval, p.opt.Group, p.store, p.Assigned)
 }

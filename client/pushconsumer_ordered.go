@@ -123,7 +123,7 @@ func (p *PushConsumer) keepLocks(ctx context.Context) error {
 		if len(p.owed) > 0 {
 			p.returnLocks(ctx)
 		}
-		queues := p.assigned()
+		queues := p.Assigned()
 		got := p.c.lock(ctx, p.opt.Group, queues)
 		pause = p.opt.LockInterval
 		if len(got) < len(queues) || len(p.owed) > 0 {

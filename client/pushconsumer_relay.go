@@ -27,7 +27,7 @@ func (p *PushConsumer) reset(ctx context.Context, topic string, offsets map[Mess
 // offsets returns the consumer's offsets in the queues of a topic (code 221).
 func (p *PushConsumer) offsets(topic string) map[MessageQueue]int64 {
 	out := map[MessageQueue]int64{}
-	for _, q := range p.assigned() {
+	for _, q := range p.Assigned() {
 		if q.Topic == topic {
 			if o, ok := p.store.noted(q); ok {
 				out[q] = o

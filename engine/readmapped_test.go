@@ -316,7 +316,7 @@ func TestBorrowerKeepsNoSegment(t *testing.T) {
 		b := newBacklog(t, 1, 100, func(o *Options) { o.Read, o.SegmentBytes = mode, 64<<10 })
 		b.pull(t, 0, true)
 		removed := make(chan error, 1)
-		_, err := b.files.RetireFirst(func(err error) { removed <- err })
+		_, err := b.files.RetireFirstAt(b.files.Files()[0].Start(), func(err error) { removed <- err })
 		require.NoError(t, err)
 		require.Eventually(t, func() bool { return len(removed) > 0 }, time.Minute, time.Millisecond)
 		require.NoError(t, <-removed)

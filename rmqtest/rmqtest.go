@@ -20,6 +20,7 @@ import (
 
 	"rmq/internal/base/config"
 	"rmq/internal/broker"
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/front/companion"
 	"rmq/internal/front/proxy"
 	"rmq/internal/front/scratch"
@@ -89,12 +90,12 @@ func start(tb testing.TB, settings []string) (*Server, error) {
 }
 
 // load returns the configuration of the broker. The environment has no part in it.
-func load(ctx context.Context, dir string, settings []string) (*broker.Settings, error) {
+func load(ctx context.Context, dir string, settings []string) (*conf.Settings, error) {
 	all, err := scratch.Settings(ctx, filepath.Join(dir, "store"), "rmqtest")
 	if err != nil {
 		return nil, err
 	}
-	o := broker.LoadOptions{Env: all, Strict: true, Getenv: noEnv}
+	o := conf.LoadOptions{Env: all, Strict: true, Getenv: noEnv}
 	for _, s := range settings {
 		key, value, ok := strings.Cut(s, "=")
 		if !ok {
@@ -102,7 +103,7 @@ func load(ctx context.Context, dir string, settings []string) (*broker.Settings,
 		}
 		o.Flags = append(o.Flags, config.Setting{Key: key, Value: value, From: "rmqtest.Start"})
 	}
-	loaded, _, err := broker.LoadConfig(o)
+	loaded, _, err := conf.LoadConfig(o)
 	if err == nil && len(loaded.Get().NamesrvAddr) != 1 {
 		err = errors.New("namesrvAddr is where the name server listens: give one address, or leave the key out")
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"rmq/internal/broker"
+	"rmq/internal/broker/ops/convert"
 )
 
 func newConvertCmd(stdout io.Writer, f *storeFlags) *cobra.Command {
@@ -40,7 +41,7 @@ message.`,
 				return err
 			}
 
-			r, err := broker.Convert(cmd.Context(), broker.ConvertOptions{
+			r, err := broker.Convert(cmd.Context(), convert.ConvertOptions{
 				Source: source,
 				Member: member,
 				Logger: slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: slog.LevelWarn})),
@@ -61,7 +62,7 @@ message.`,
 	return cmd
 }
 
-func printConverted(w io.Writer, r *broker.Converted) {
+func printConverted(w io.Writer, r *convert.Converted) {
 	fmt.Fprintf(w, "%s: %s\n", r.Dir, count(int(r.Records), "record"))
 	for _, topic := range slices.Sorted(maps.Keys(r.Deleted)) {
 		fmt.Fprintf(w, "left out: %s from before %s was deleted\n", count(int(r.Deleted[topic]), "record"), topic)

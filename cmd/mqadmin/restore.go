@@ -9,7 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"rmq/internal/broker"
+	"rmq/internal/broker/core/conf"
+	"rmq/internal/broker/ops/restore"
 )
 
 // bucketFlags select a broker's part of a bucket.
@@ -23,18 +24,18 @@ func (f *bucketFlags) add(cmd *cobra.Command, fileUsage string) {
 	cmd.Flags().StringVar(&f.head, "head", "", "the `KEY` of the head to use (default: the newest)")
 }
 
-func (f *bucketFlags) options() (broker.BucketOptions, error) {
+func (f *bucketFlags) options() (restore.Options, error) {
 	c, err := readBrokerConfig(f.file)
-	return broker.BucketOptions{Config: c, Head: f.head}, err
+	return restore.Options{Config: c, Head: f.head}, err
 }
 
 // readBrokerConfig reads the file of the flag -c.
-func readBrokerConfig(file string) (*broker.Config, error) {
+func readBrokerConfig(file string) (*conf.Config, error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return nil, usage("read -c: %v", err)
 	}
-	settings, _, err := broker.LoadConfig(broker.LoadOptions{File: file, Text: text})
+	settings, _, err := conf.LoadConfig(conf.LoadOptions{File: file, Text: text})
 	if err != nil {
 		return nil, usage("%v", err)
 	}
@@ -64,7 +65,7 @@ lost. The bucket is only read.`,
 			if err != nil {
 				return err
 			}
-			head, err := broker.Restore(cmd.Context(), o)
+			head, err := restore.Run(cmd.Context(), o)
 			if err != nil {
 				return err
 			}
@@ -85,7 +86,7 @@ func verifyBucket(ctx context.Context, stdout io.Writer, f *bucketFlags, limit i
 		return err
 	}
 	findings := []string{}
-	v, err := broker.VerifyBucket(ctx, o, func(fault error) {
+	v, err := restore.Verify(ctx, o, func(fault error) {
 		if len(findings) == limit {
 			return
 		}
@@ -100,7 +101,7 @@ func verifyBucket(ctx context.Context, stdout io.Writer, f *bucketFlags, limit i
 
 	if asJSON {
 		err = printJSON(stdout, struct {
-			broker.BucketReport
+			restore.Verified
 			Findings []string `json:"findings"`
 		}{v, findings})
 	} else {

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/cmd/internal/process"
-	"rmq/internal/broker"
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/script"
 )
@@ -43,7 +43,7 @@ func TestConf(t *testing.T) {
 	for _, name := range append(files, "../../conf/broker.conf") {
 		text, err := os.ReadFile(name)
 		require.NoError(t, err)
-		_, notices, err := broker.LoadConfig(broker.LoadOptions{File: name, Text: text, Strict: true, Getenv: func(k string) string {
+		_, notices, err := conf.LoadConfig(conf.LoadOptions{File: name, Text: text, Strict: true, Getenv: func(k string) string {
 			return map[string]string{"NAMESRV_ADDR": "127.0.0.1:9876", "HOME": t.TempDir()}[k]
 		}})
 		require.NoError(t, err, name)

@@ -28,7 +28,7 @@ func (f *runFlags) addFaults(p *harness.Plan) error {
 	faults := slices.ContainsFunc(p.Cells, func(c results.Cell) bool { return c.Fault() != "" })
 	switch {
 	case disk > 0 && disk < leastDisk:
-		return usage("--disk=%s is out of range: use %s or more, or 0 to fit the load", f.text("disk"), results.FormatSize(leastDisk))
+		return usage("--disk=%s is out of range: use %s or more, or 0 to fit the load", f.text("disk"), factor.FormatSize(leastDisk))
 	case faults && f.profileBroker:
 		return usage("--fault with --profile-broker: a broker that is struck returns no profile, measure them apart")
 	case slices.ContainsFunc(p.Cells, losesMachine) && cluster.MachineMissing() != "":

@@ -11,6 +11,7 @@ import (
 
 	"rmq/internal/bench/driver/rocketmq"
 	"rmq/internal/measure/factor"
+	"rmq/internal/measure/page"
 	"rmq/internal/measure/report"
 )
 
@@ -46,7 +47,7 @@ func addHelpAll(cmd *cobra.Command, rare ...string) {
 func groupHelp(cmd *cobra.Command, common []string, stdout io.Writer) {
 	addHelpAll(cmd)
 	endGroup(cmd.Flags(), groupOutput)
-	cmd.SetUsageFunc(func(cmd *cobra.Command) error { return writeUsage(cmd, common, report.Width(stdout)) })
+	cmd.SetUsageFunc(func(cmd *cobra.Command) error { return writeUsage(cmd, common, page.Width(stdout)) })
 }
 
 // endGroup puts the flags that have no group yet into this one.

@@ -34,8 +34,8 @@ func (f *runFlags) plan() (harness.Plan, error) {
 	if p.Base.Workers < 0 || p.Base.Workers > 256 {
 		return p, usage("--workers=%d is out of range: use 0 to 256", p.Base.Workers)
 	}
-	if p.Base.OpenWindow < 1 || p.Base.OpenWindow > harness.MaxOutstanding {
-		return p, usage("--open-window=%d is out of range: use 1 to %d", p.Base.OpenWindow, harness.MaxOutstanding)
+	if p.Base.OpenWindow < 1 || p.Base.OpenWindow > factor.MaxInFlight {
+		return p, usage("--open-window=%d is out of range: use 1 to %d", p.Base.OpenWindow, factor.MaxInFlight)
 	}
 
 	if f.given("linger") {
@@ -83,7 +83,7 @@ func (f *runFlags) fitSegment() {
 	for segment < most/4 && segment < 1<<30 {
 		segment *= 2
 	}
-	f.preset("segment", results.FormatSize(segment))
+	f.preset("segment", factor.FormatSize(segment))
 }
 
 // addProbe has the plan describe and measure this machine.

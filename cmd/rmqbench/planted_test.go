@@ -17,6 +17,9 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/broker"
+	"rmq/internal/broker/core/conf"
+	"rmq/internal/broker/core/msgstore"
+	"rmq/internal/broker/core/rpc"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/drive"
 	"rmq/internal/lab/labtest"
@@ -48,12 +51,12 @@ const (
 func plantedBroker() {
 	text, err := os.ReadFile(os.Args[2])
 	must(err)
-	settings, _, err := broker.LoadConfig(broker.LoadOptions{File: os.Args[2], Text: text})
+	settings, _, err := conf.LoadConfig(conf.LoadOptions{File: os.Args[2], Text: text})
 	must(err)
 	o := broker.Options{Settings: settings}
 	switch os.Getenv(plantedFault) {
 	case faultLoses:
-		o.Interceptors = []broker.Interceptor{{Name: faultLoses, Codes: isSend, Before: loseSome()}}
+		o.Interceptors = []rpc.Interceptor{{Name: faultLoses, Codes: isSend, Before: loseSome()}}
 	case faultEarly, faultHides:
 		o.Open = openEarly
 	case faultLate:
@@ -104,7 +107,7 @@ type earlyStore struct {
 	violations atomic.Int64
 }
 
-func openEarly(ctx context.Context, o engine.Options, events replication.Events) (broker.Store, error) {
+func openEarly(ctx context.Context, o engine.Options, events replication.Events) (msgstore.Backend, error) {
 	o.Flush = engine.AsyncFlush
 	o.FlushInterval = time.Hour // Stats flushes instead, so that no flush can hide the fault by its timing
 	s, err := engine.Open(ctx, o)

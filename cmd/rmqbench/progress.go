@@ -12,7 +12,7 @@ import (
 	"golang.org/x/term"
 
 	"rmq/internal/bench/harness"
-	"rmq/internal/measure/report"
+	"rmq/internal/measure/page"
 	"rmq/internal/measure/results"
 )
 
@@ -101,7 +101,7 @@ func (p *progress) show(s harness.Progress, fresh bool) {
 	p.said = time.Now()
 	line := describe(s, time.Since(p.began))
 	if p.live {
-		width := report.Width(p.w) - 1
+		width := page.Width(p.w) - 1
 		line = fitted(s, line, time.Since(p.began), width)
 		fmt.Fprintf(p.w, "\r\x1b[K%s", line)
 		p.dirty = true

@@ -17,6 +17,7 @@ import (
 	"rmq/internal/base/version"
 	"rmq/internal/bench/harness"
 	"rmq/internal/bench/probe"
+	"rmq/internal/measure/page"
 	"rmq/internal/measure/report"
 	"rmq/internal/measure/results"
 )
@@ -167,7 +168,7 @@ func newRootCmd(stdout, stderr io.Writer) *cobra.Command {
 		}
 		return usage("%v: see %s --help", err, cmd.CommandPath())
 	})
-	fitHelp(root, report.Width(stdout))
+	fitHelp(root, page.Width(stdout))
 
 	root.AddCommand(
 		newRunCmd(stdout, stderr),

@@ -224,15 +224,15 @@ func (w *ombWorkload) set(fl *pflag.FlagSet) (notes []string, err error) {
 	producers := w.Topics * w.Producers
 	put("label", w.Name)
 	put("topics", strconv.Itoa(w.Topics))
-	if put("queues", strconv.Itoa(min(w.Partitions, harness.MaxQueues))) && w.Partitions > harness.MaxQueues {
+	if put("queues", strconv.Itoa(min(w.Partitions, factor.MaxQueues))) && w.Partitions > factor.MaxQueues {
 		note("partitionsPerTopic", w.Partitions,
-			fmt.Sprintf("%d queues a topic, which is the most; --topics adds more", harness.MaxQueues))
+			fmt.Sprintf("%d queues a topic, which is the most; --topics adds more", factor.MaxQueues))
 	}
 	put("size", w.sizes)
-	applied := put("producers", strconv.Itoa(min(producers, harness.MaxOutstanding)))
-	if applied && producers > harness.MaxOutstanding {
+	applied := put("producers", strconv.Itoa(min(producers, factor.MaxInFlight)))
+	if applied && producers > factor.MaxInFlight {
 		note("producersPerTopic", w.Producers,
-			fmt.Sprintf("%d producers in all, which is the most", harness.MaxOutstanding))
+			fmt.Sprintf("%d producers in all, which is the most", factor.MaxInFlight))
 	}
 
 	put("warmup", strconv.Itoa(w.WarmupDurationMinutes)+"m")
@@ -295,7 +295,7 @@ func (w *ombWorkload) set(fl *pflag.FlagSet) (notes []string, err error) {
 	}
 
 	consumers := w.Topics * w.Consumers
-	most := max(1, harness.MaxConsumers/w.Subscriptions)
+	most := max(1, factor.MaxConsumers/w.Subscriptions)
 	applied = put("consumers", strconv.Itoa(min(consumers, most)))
 	if applied && consumers > most {
 		note("consumerPerSubscription", w.Consumers, fmt.Sprintf("%d consumers in each group follow all topics", most))

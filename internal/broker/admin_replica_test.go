@@ -14,6 +14,7 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/broker/brokertest"
+	"rmq/internal/broker/core/msgstore"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/broker/core/tablelog"
 	"rmq/internal/wire/codec"
@@ -26,9 +27,9 @@ import (
 func TestSlaveOfLargeTable(t *testing.T) {
 	dir, ha := t.TempDir(), strconv.Itoa(ports(t))
 	master := startBroker(t, Options{Settings: settings(t, path.Join(dir, "m"), "brokerRole=ASYNC_MASTER", "haListenPort="+ha)})
-	require.NoError(t, master.Topics.Put(t.Context(), brokertest.ManyTopics(600)...))
+	require.NoError(t, master.meta.Topics.Put(t.Context(), brokertest.ManyTopics(600)...))
 	for i := range 3 { // the first is written with the whole table, as so much has changed
-		require.NoError(t, master.Topics.Put(t.Context(), protocol.NewTopicConfig(fmt.Sprint("early", i), 4)))
+		require.NoError(t, master.meta.Topics.Put(t.Context(), protocol.NewTopicConfig(fmt.Sprint("early", i), 4)))
 	}
 	require.NoError(t, master.store.WaitDispatchedPos(t.Context(), master.store.Max()))
 	low, high, _ := master.store.QueueRange(tablelog.Topic, 0)
@@ -37,15 +38,15 @@ func TestSlaveOfLargeTable(t *testing.T) {
 	require.Less(t, entries[len(entries)-1].Size, int32(1000), "the change is written on its own")
 	slave := startBroker(t, Options{Settings: settings(t, path.Join(dir, "s"), "brokerRole=SLAVE", "brokerId=1", "haMasterAddress=127.0.0.1:"+ha)})
 	same := func() {
-		require.Eventually(t, func() bool { return string(slave.Topics.Encode()) == string(master.Topics.Encode()) }, eventually, 5*time.Millisecond)
+		require.Eventually(t, func() bool { return string(slave.meta.Topics.Encode()) == string(master.meta.Topics.Encode()) }, eventually, 5*time.Millisecond)
 	}
 	same()
-	require.NoError(t, master.Topics.Put(t.Context(), protocol.NewTopicConfig("late", 4)))
-	_, err = master.Topics.Delete(t.Context(), "other7")
+	require.NoError(t, master.meta.Topics.Put(t.Context(), protocol.NewTopicConfig("late", 4)))
+	_, err = master.meta.Topics.Delete(t.Context(), "other7")
 	require.NoError(t, err)
 	same()
-	require.NotNil(t, slave.Topics.Get("late"))
-	require.Nil(t, slave.Topics.Get("other7"))
+	require.NotNil(t, slave.meta.Topics.Get("late"))
+	require.Nil(t, slave.meta.Topics.Get("other7"))
 }
 
 // Proves on a master and its slave that offsets committed at the slave come back to the master, and that a
@@ -66,12 +67,12 @@ func TestPairChanges(t *testing.T) {
 		m.require(m.send("T", 0, strconv.Itoa(i)), protocol.ResponseSuccess)
 	}
 	require.Eventually(t, func() bool {
-		return slave.Topics.Get("T") != nil && slave.store.Dispatched() == master.store.Max()
+		return slave.meta.Topics.Get("T") != nil && slave.store.Dispatched() == master.store.Max()
 	}, eventually, 5*time.Millisecond)
-	slave.Offsets.Commit([]byte("g"), []byte("T"), 0, 2)
+	slave.clients.Offsets.Commit([]byte("g"), []byte("T"), 0, 2)
 	require.Eventually(t, func() bool {
-		at, ok := master.Offsets.Query([]byte("g"), []byte("T"), 0)
-		return ok && at == 2 && len(slave.Offsets.Locals()) == 0
+		at, ok := master.clients.Offsets.Query([]byte("g"), []byte("T"), 0)
+		return ok && at == 2 && len(slave.clients.Offsets.Locals()) == 0
 	}, eventually, 5*time.Millisecond)
 
 	// The master may write a table into its log at any moment, so the two answers can differ for a while.
@@ -121,7 +122,7 @@ func TestPairChanges(t *testing.T) {
 
 // Proves that a broker whose log is kept without replication says that it has no epochs.
 func TestNoEpochs(t *testing.T) {
-	open := func(ctx context.Context, o engine.Options, events replication.Events) (Store, error) {
+	open := func(ctx context.Context, o engine.Options, events replication.Events) (msgstore.Backend, error) {
 		s, err := engine.Open(ctx, o)
 		if err != nil {
 			return nil, err
@@ -179,10 +180,10 @@ func TestGroupChanges(t *testing.T) {
 
 	// What a client commits at a node that led before goes to the leader, and does not outlive what it has committed there since.
 	read := func(n *Broker) int64 {
-		at, _ := n.Offsets.Query([]byte("g"), []byte("T"), 0)
+		at, _ := n.clients.Offsets.Query([]byte("g"), []byte("T"), 0)
 		return at
 	}
-	commit := func(n *Broker, offset int64) { n.Offsets.Commit([]byte("g"), []byte("T"), 0, offset) }
+	commit := func(n *Broker, offset int64) { n.clients.Offsets.Commit([]byte("g"), []byte("T"), 0, offset) }
 	commit(nodes[old], 2)
 	require.Eventually(t, func() bool { return read(nodes[next]) == 2 && read(nodes[3-old-next]) == 2 }, eventually, 5*time.Millisecond)
 	require.Eventually(t, func() bool {
@@ -197,8 +198,8 @@ func TestGroupChanges(t *testing.T) {
 	leads := connect(t, nodes[next])
 	leads.require(leads.call(topicRequest("Gone")), protocol.ResponseSuccess)
 	p.require(p.call(request(codec.RequestDeleteTopicInBroker, "topic", "Gone")), protocol.ResponseSuccess)
-	require.Nil(t, nodes[next].Topics.Get("Gone"))
-	require.Eventually(t, func() bool { return nodes[old].Topics.Get("Gone") == nil }, eventually, 5*time.Millisecond)
+	require.Nil(t, nodes[next].meta.Topics.Get("Gone"))
+	require.Eventually(t, func() bool { return nodes[old].meta.Topics.Get("Gone") == nil }, eventually, 5*time.Millisecond)
 	p.require(p.call(request(codec.RequestDeleteTopicInBroker, "topic", "Gone", rpc.ExtRelayed, "true")), protocol.ResponseServiceNotAvailable)
 
 	p = connect(t, nodes[next])

@@ -27,7 +27,7 @@ func topicRequest(topic string, replace ...string) *codec.Command {
 func TestUpdateTopicRefused(t *testing.T) {
 	p := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir())}))
 	p.ask(topicRequest("Old", "attributes", "+message.type=FIFO,+queue.type=SimpleCQ"), nil)
-	before := p.b.Topics.DataVersion()
+	before := p.b.meta.Topics.DataVersion()
 	for _, tc := range []struct {
 		topic  string
 		fields []string
@@ -67,14 +67,14 @@ func TestUpdateTopicRefused(t *testing.T) {
 		remark := p.refused(topicRequest(tc.topic, tc.fields...), tc.code)
 		require.Contains(t, remark, tc.want, "%q %v", tc.topic, tc.fields)
 	}
-	require.Equal(t, before, p.b.Topics.DataVersion())
-	require.Nil(t, p.b.Topics.Get("T"))
+	require.Equal(t, before, p.b.meta.Topics.DataVersion())
+	require.Nil(t, p.b.meta.Topics.Get("T"))
 }
 
 // Attributes are changed one by one, and an update that changes nothing is no change.
 func TestUpdateTopic(t *testing.T) {
 	p := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir())}))
-	version := func() int64 { return p.b.Topics.DataVersion().Counter }
+	version := func() int64 { return p.b.meta.Topics.DataVersion().Counter }
 	v := version()
 	p.ask(topicRequest("T", "attributes", "+message.type=FIFO,+reserve.time=-1", "order", "true", "topicSysFlag", "2"), nil)
 	var c codec.TopicConfigAndMapping
@@ -93,7 +93,7 @@ func TestUpdateTopic(t *testing.T) {
 
 	// The benchmark of OpenMessaging asks for a queue type whose difference is within Apache's store.
 	p.ask(topicRequest("Batches", "attributes", "+queue.type=BatchCQ"), nil)
-	require.Equal(t, map[string]string{"queue.type": "SimpleCQ"}, p.b.Topics.Get("Batches").Attributes)
+	require.Equal(t, map[string]string{"queue.type": "SimpleCQ"}, p.b.meta.Topics.Get("Batches").Attributes)
 
 	require.Contains(t, p.refused(request(codec.RequestGetTopicConfig, "topic", "Nope"), protocol.ResponseTopicNotExist), "No topic in this broker. topic: Nope")
 
@@ -102,10 +102,10 @@ func TestUpdateTopic(t *testing.T) {
 	p.ask(withBody(request(codec.RequestUpdateAndCreateTopicList), list), nil)
 	list.TopicConfigList = append(list.TopicConfigList, protocol.NewTopicConfig("C", 3))
 	p.ask(withBody(request(codec.RequestUpdateAndCreateTopicList), list), nil)
-	require.NotNil(t, p.b.Topics.Get("C"))
+	require.NotNil(t, p.b.meta.Topics.Get("C"))
 	list.TopicConfigList = []*protocol.TopicConfig{protocol.NewTopicConfig("D", 1), protocol.NewTopicConfig("bad name", 1)}
 	p.refused(withBody(request(codec.RequestUpdateAndCreateTopicList), list), protocol.ResponseInvalidParameter)
-	require.Nil(t, p.b.Topics.Get("D"))
+	require.Nil(t, p.b.meta.Topics.Get("D"))
 	p.refused(withBody(request(codec.RequestUpdateAndCreateTopicList), `{"topicConfigList":[null]}`), protocol.ResponseInvalidParameter)
 	p.refused(withBody(request(codec.RequestUpdateAndCreateTopicList), `{"topicConfigList":`), protocol.ResponseSystemError)
 }
@@ -146,8 +146,8 @@ func TestDeleteTopic(t *testing.T) {
 	require.Contains(t, p.refused(del("SCHEDULE_TOPIC_XXXX"), protocol.ResponseInvalidParameter), "conflict with system topic")
 	p.ask(del("Unknown"), nil)
 	p.ask(del("T"), nil)
-	require.Nil(t, p.b.Topics.Get("T"))
-	require.Empty(t, p.b.Offsets.TopicsOf("G"))
+	require.Nil(t, p.b.meta.Topics.Get("T"))
+	require.Empty(t, p.b.clients.Offsets.TopicsOf("G"))
 	require.Equal(t, protocol.ResponseTopicNotExist, p.pull("G", "T", 0, 0, "*", 0).code)
 	p.refused(request(codec.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "2"), protocol.ResponseTopicNotExist)
 	resp := p.send("T", 0, "again")
@@ -164,13 +164,13 @@ func TestListTopics(t *testing.T) {
 	p.ask(topicRequest("T"), nil)
 	var all protocol.TopicConfigWrapper
 	resp := p.ask(request(codec.RequestGetAllTopicConfig), &all)
-	require.Equal(t, strconv.Itoa(p.b.Topics.Len()), resp.GetString("totalTopicNum"))
-	require.Len(t, all.TopicConfigTable, p.b.Topics.Len())
-	require.Equal(t, p.b.Topics.DataVersion(), all.DataVersion)
+	require.Equal(t, strconv.Itoa(p.b.meta.Topics.Len()), resp.GetString("totalTopicNum"))
+	require.Len(t, all.TopicConfigTable, p.b.meta.Topics.Len())
+	require.Equal(t, p.b.meta.Topics.DataVersion(), all.DataVersion)
 	require.NotContains(t, string(resp.Body), "\n")
 	require.Contains(t, string(resp.Body), `"topicQueueMappingDetailMap":{},"topicQueueMappingInfoMap":{}`)
 	got := map[string]bool{}
-	for seq := 0; seq < p.b.Topics.Len(); seq += 4 {
+	for seq := 0; seq < p.b.meta.Topics.Len(); seq += 4 {
 		var page protocol.TopicConfigWrapper
 		p.ask(request(codec.RequestGetAllTopicConfig, "topicSeq", strconv.Itoa(seq), "maxTopicNum", "4", "dataVersion", "{}"), &page)
 		require.LessOrEqual(t, len(page.TopicConfigTable), 4)
@@ -178,7 +178,7 @@ func TestListTopics(t *testing.T) {
 			got[name] = true
 		}
 	}
-	require.Len(t, got, p.b.Topics.Len())
+	require.Len(t, got, p.b.meta.Topics.Len())
 	var list codec.TopicList
 	p.ask(request(codec.RequestGetSystemTopicListFromBroker), &list)
 	require.Contains(t, list.TopicList, "TBW102")
@@ -227,7 +227,7 @@ func TestTopicAndConsumeStats(t *testing.T) {
 	require.EqualValues(t, 3, list.TotalDiff)
 	require.EqualValues(t, 3, list.TotalInflightDiff)
 	require.Equal(t, p.b.env.Advertised(), list.BrokerAddr)
-	require.Len(t, list.ConsumeStatsList, p.b.Groups.Len())
+	require.Len(t, list.ConsumeStatsList, p.b.meta.Groups.Len())
 	p.ask(request(codec.RequestGetBrokerConsumeStats, "isOrder", "true"), &list)
 	require.Zero(t, list.TotalDiff)
 
@@ -291,12 +291,12 @@ func TestGroups(t *testing.T) {
 		return withBody(request(codec.RequestUpdateAndCreateSubscriptionGroupList), l)
 	}
 	p.refused(list("i", "bad name"), protocol.ResponseInvalidParameter)
-	require.Nil(t, p.b.Groups.Get("i"))
+	require.Nil(t, p.b.meta.Groups.Get("i"))
 	p.ask(list("i", "j"), nil)
 
 	var all protocol.SubscriptionGroupWrapper
 	resp := p.ask(request(codec.RequestGetAllSubscriptionGroupConfig), &all)
-	require.Equal(t, strconv.Itoa(p.b.Groups.Len()), resp.GetString("totalGroupNum"))
+	require.Equal(t, strconv.Itoa(p.b.meta.Groups.Len()), resp.GetString("totalGroupNum"))
 	require.Contains(t, string(resp.Body), `"forbiddenTable":{}`)
 	for _, g := range []string{"g", "i", "j", "TOOLS_CONSUMER", "CID_RMQ_SYS_TRANS", "CID_ONSAPI_OWNER"} {
 		require.NotNil(t, all.SubscriptionGroupTable[g], g)
@@ -324,28 +324,28 @@ func TestGroups(t *testing.T) {
 	require.True(t, forbid("true").Readable)
 	require.Equal(t, protocol.ResponseSuccess, parsePulled(t, p.call(pull)).code)
 
-	p.b.Offsets.Commit([]byte("g"), []byte("T"), 0, 1)
+	p.b.clients.Offsets.Commit([]byte("g"), []byte("T"), 0, 1)
 	del := func(fields ...string) {
 		p.ask(request(codec.RequestDeleteSubscriptionGroup, append([]string{"groupName", "g"}, fields...)...), nil)
 	}
 	del()
-	require.Nil(t, p.b.Groups.Get("g"))
-	require.NotNil(t, p.b.Offsets.Offsets("g", "T"), "offsets stay")
+	require.Nil(t, p.b.meta.Groups.Get("g"))
+	require.NotNil(t, p.b.clients.Offsets.Offsets("g", "T"), "offsets stay")
 	p.beat("c", "g", "T")
-	require.NotNil(t, p.b.Groups.Get("g"), "a member that is online brings the group back")
+	require.NotNil(t, p.b.meta.Groups.Get("g"), "a member that is online brings the group back")
 	del("removeOffset", "true")
-	require.Nil(t, p.b.Offsets.Offsets("g", "T"))
+	require.Nil(t, p.b.clients.Offsets.Offsets("g", "T"))
 }
 
 // Groups that were not created come with the first heartbeat, unless that is turned off.
 func TestGroupsNotCreated(t *testing.T) {
 	p := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir(), "autoCreateSubscriptionGroup=false")}))
 	p.beat("c", "g", "T")
-	require.Nil(t, p.b.Groups.Get("g"))
-	require.Nil(t, p.b.Consumers.Find("g"))
-	require.Nil(t, p.b.Topics.Get("%RETRY%g"))
+	require.Nil(t, p.b.meta.Groups.Get("g"))
+	require.Nil(t, p.b.clients.Consumers.Find("g"))
+	require.Nil(t, p.b.meta.Topics.Get("%RETRY%g"))
 	p.beat("c", "CID_RMQ_SYS_x", "T")
-	require.NotNil(t, p.b.Consumers.Find("CID_RMQ_SYS_x"))
+	require.NotNil(t, p.b.clients.Consumers.Find("CID_RMQ_SYS_x"))
 }
 
 // Who is connected, as tools list it, with the codes that they branch on.
@@ -381,7 +381,7 @@ func TestCleaning(t *testing.T) {
 	p.send("Keep", 0, "x")
 	p.send("Gone", 0, "x")
 	p.dispatched()
-	_, err := p.b.Topics.Delete(t.Context(), "Gone") // its queues are left
+	_, err := p.b.meta.Topics.Delete(t.Context(), "Gone") // its queues are left
 	require.NoError(t, err)
 	p.ask(request(codec.RequestCleanUnusedTopic), nil)
 	low, high, _ := p.b.store.QueueRange("Gone", 0)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/broker/ops/restore"
 	"rmq/internal/disk/objectstore/s3test"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/wire/codec"
@@ -77,7 +78,7 @@ func TestRestoreAfterRotation(t *testing.T) {
 
 	s.dirs[0] = t.TempDir()
 	s.keys[0] = append(s.keys[0], secrets("s1", "")...)
-	_, err := Restore(t.Context(), BucketOptions{Config: settings(t, s.dirs[0], s.keys[0]...).Get()})
+	_, err := restore.Run(t.Context(), restore.Options{Config: settings(t, s.dirs[0], s.keys[0]...).Get()})
 	require.NoError(t, err)
 	require.True(t, connectAs(t, s.start(0), "eve", "e").readsT())
 }
@@ -141,7 +142,7 @@ func TestAdmissionFollowsSwitch(t *testing.T) {
 		s.settle()
 
 		s.stopAll()
-		until(t, "it closes without a leader, and with the switch off in its own settings", s.start(i).Users.Required)
+		until(t, "it closes without a leader, and with the switch off in its own settings", s.start(i).meta.Users.Required)
 	})
 }
 
@@ -253,7 +254,7 @@ func TestRelayOfAnonymousChange(t *testing.T) {
 	master := s.nodes[0].env
 	master.Settings.Store(settings(t, s.dirs[0], slices.Concat(s.keys[0], protected)...))
 	connect(t, s.nodes[1]).call(request(codec.RequestAuthDeleteUser, "username", "eve"))
-	_, kept := s.nodes[0].Users.Table().User("eve")
+	_, kept := s.nodes[0].meta.Users.Table().User("eve")
 	require.True(t, kept)
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
@@ -68,7 +69,7 @@ func TestKeysThatAdmit(t *testing.T) {
 		"anonymousClientsFrom=*":               true,
 		group + publicHost + ":1":              true,
 	} {
-		s, _, err := LoadConfig(LoadOptions{File: "b.conf", Text: []byte("storePathRootDir=/s\n" + text), Getenv: func(string) string { return "" }})
+		s, _, err := conf.LoadConfig(conf.LoadOptions{File: "b.conf", Text: []byte("storePathRootDir=/s\n" + text), Getenv: func(string) string { return "" }})
 		require.NoError(t, err, text)
 		require.Equal(t, want, s.Get().Audience().Admits(netip.MustParseAddr(publicHost)), text)
 	}
@@ -87,7 +88,7 @@ func TestPublicSlave(t *testing.T) {
 	t.Parallel()
 	copies := func(master, slave *Broker) {
 		connectFrom(t, master, "127.0.0.1").send("T", 0, "x")
-		require.Eventually(t, func() bool { return slave.Topics.Get("T") != nil && slave.lead.Follows() }, eventually, time.Millisecond)
+		require.Eventually(t, func() bool { return slave.meta.Topics.Get("T") != nil && slave.lead.Follows() }, eventually, time.Millisecond)
 	}
 	master, _ := startFar(t, masterHost, slaveHost, unpublished)
 	slave, log := startFarSlave(t, master, unpublished)

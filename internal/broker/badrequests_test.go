@@ -172,7 +172,7 @@ func TestBadRequests(t *testing.T) {
 
 // Proves that a fault costs the request that meets it, wherever it is served: the others are answered, and it is counted.
 func TestPanicCostsOneRequest(t *testing.T) {
-	b := startBroker(t, Options{Settings: settings(t, t.TempDir()), Interceptors: []Interceptor{{
+	b := startBroker(t, Options{Settings: settings(t, t.TempDir()), Interceptors: []rpc.Interceptor{{
 		Codes: func(code codec.RequestCode) bool { return true },
 		Before: func(_ *remoting.Conn, req *codec.Command) *codec.Command {
 			if req.GetString("fail") != "" {

@@ -144,7 +144,7 @@ func TestBatchOfPriorities(t *testing.T) {
 	b, p := startSmall(t)
 	topic := metadata.NewTopicConfig("T", 4, protocol.PermRead|protocol.PermWrite)
 	topic.Attributes["message.type"] = "PRIORITY"
-	require.NoError(t, b.Topics.Put(t.Context(), topic))
+	require.NoError(t, b.meta.Topics.Put(t.Context(), topic))
 
 	const priority = message.PropPriority + "\x01"
 	resp := p.call(batchOf(t, priority+"1", "", priority+"3", priority+"7"))

@@ -17,6 +17,7 @@ import (
 	"rmq/internal/base/vfs"
 	"rmq/internal/broker/core/budget"
 	"rmq/internal/broker/core/clients"
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/broker/core/env"
 	"rmq/internal/broker/core/feature"
 	"rmq/internal/broker/core/lead"
@@ -30,7 +31,6 @@ import (
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/broker/core/slave"
-	"rmq/internal/broker/core/stats"
 	"rmq/internal/broker/core/storage"
 	"rmq/internal/broker/core/tablelog"
 	"rmq/internal/broker/core/tables"
@@ -44,11 +44,11 @@ import (
 
 // Options are the parts of a [Broker].
 type Options struct {
-	Settings   *Settings
+	Settings   *conf.Settings
 	ConfigFile string // the file that Settings came from, or ""; changes at run time are written into it
 
 	// KeepChanges keeps changes at run time in the store if ConfigFile cannot take them. Settings must then be loaded
-	// through [WithKeptChanges].
+	// through [reconfig.WithKeptChanges].
 	KeepChanges bool
 
 	FS vfs.FS // nil: the real one
@@ -69,10 +69,10 @@ type Options struct {
 	Logger       *slog.Logger     // nil: silent
 	Clock        func() time.Time // nil: time.Now
 	// Open opens the storage, which reports changes of its role to events. nil: as configured.
-	Open func(ctx context.Context, o engine.Options, events replication.Events) (Store, error)
+	Open func(ctx context.Context, o engine.Options, events replication.Events) (msgstore.Backend, error)
 	// Wrap puts a store of the program's own around the one that was opened. The broker keeps all that the
-	// inner one can do beyond [Store]: its flush, its retention pin, its repairs, promotions. It may be nil.
-	Wrap func(s Store) Store
+	// inner one can do beyond [msgstore.Backend]: its flush, its retention pin, its repairs, promotions. It may be nil.
+	Wrap func(s msgstore.Backend) msgstore.Backend
 	// MemoryLimit limits the memory of the process, in bytes; 0: no limit. The lower of it and memoryLimit applies.
 	MemoryLimit int64
 	// Fatal is called once when the store fails for good: the broker stores nothing more until the process is
@@ -80,9 +80,9 @@ type Options struct {
 	Fatal func(err error)
 	// Reconfigured is called with settings that were changed at run time, once they are in force. It must not
 	// block, nor change them. It may be nil.
-	Reconfigured func(c *Config)
+	Reconfigured func(c *conf.Config)
 	// Interceptors run before the processors, in this order.
-	Interceptors []Interceptor
+	Interceptors []rpc.Interceptor
 
 	coreOnly bool // no add-ons, for the tests that show that the core needs none
 }
@@ -90,8 +90,6 @@ type Options struct {
 // Broker stores messages and hands them out (org.apache.rocketmq.broker.BrokerController). It assembles the features,
 // starts and stops them, and takes them through changes of its role. Safe for concurrent use once started.
 type Broker struct {
-	*managers // nil until the features have loaded
-
 	o        Options
 	env      *env.Env
 	lead     *lead.Lead
@@ -122,18 +120,6 @@ type Broker struct {
 	denials run.Seldom   // limits how often a denied request is logged
 	stopped sync.Once
 	stopErr error
-}
-
-// managers are the tables of a broker, for programs that embed one.
-type managers struct {
-	Topics    *metadata.TopicConfigManager
-	Groups    *metadata.SubscriptionGroupManager
-	Offsets   *clients.ConsumerOffsetManager
-	Consumers *clients.ConsumerManager
-	Producers *clients.ProducerManager
-	Locks     *clients.RebalanceLockManager
-	Stats     *stats.BrokerStats
-	Users     *metadata.UserManager
 }
 
 // New returns a broker with the given options. Nothing is opened before Start.
@@ -245,7 +231,7 @@ func add[F feature.Feature](b *Broker, f F) F {
 }
 
 // Config returns the current configuration, which the caller must not change.
-func (b *Broker) Config() *Config { return b.env.Conf() }
+func (b *Broker) Config() *conf.Config { return b.env.Conf() }
 
 // Start opens the store, listens on both ports and registers at the name servers. On an error it closes everything
 // again. Start and Shutdown are called once each.
@@ -329,16 +315,6 @@ func (b *Broker) load(ctx context.Context) error {
 		}
 	}
 	b.tables.ExportUrgent()
-	b.managers = &managers{
-		Topics:    b.meta.Topics,
-		Groups:    b.meta.Groups,
-		Offsets:   b.clients.Offsets,
-		Consumers: b.clients.Consumers,
-		Producers: b.clients.Producers,
-		Locks:     b.clients.Locks,
-		Stats:     b.env.Stats,
-		Users:     b.meta.Users,
-	}
 	close(b.env.Loaded)
 
 	b.mux.SizeExecutors(b.env.Conf())
@@ -409,6 +385,16 @@ func (b *Broker) arrive(a *engine.Arrival) {
 		waiting = true
 	}
 	a.Enough = !waiting
+}
+
+// loaded reports whether the features have loaded their tables.
+func (b *Broker) loaded() bool {
+	select {
+	case <-b.env.Loaded:
+		return true
+	default:
+		return false
+	}
 }
 
 // Replication returns the role of this node and how far its log has come. The broker must have started.

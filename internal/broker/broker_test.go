@@ -18,7 +18,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/base/config"
-	"rmq/internal/lab/cluster"
+	"rmq/internal/base/freeport"
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
 	"rmq/message"
@@ -32,7 +33,7 @@ func ports(tb testing.TB) int {
 	portsInUse.Lock()
 	defer portsInUse.Unlock()
 	for range 1000 {
-		first, err := cluster.FreePorts(tb.Context(), n)
+		first, err := freeport.Take(tb.Context(), n)
 		require.NoError(tb, err)
 		if slices.ContainsFunc(portsInUse.firsts, func(p int) bool { return p > first-n && p < first+n }) {
 			continue
@@ -61,7 +62,7 @@ var portsInUse struct {
 const maxPortSets = 40
 
 // settings are those of a small broker on the loopback.
-func settings(tb testing.TB, dir string, more ...string) *Settings {
+func settings(tb testing.TB, dir string, more ...string) *conf.Settings {
 	tb.Helper()
 	values := map[string]string{
 		"storePathRootDir": dir, "brokerIP1": "127.0.0.1", "bindAddress": "127.0.0.1", "brokerName": "broker-a",
@@ -84,7 +85,7 @@ func settings(tb testing.TB, dir string, more ...string) *Settings {
 	for k, v := range values {
 		flags = append(flags, config.Setting{Key: k, Value: v, From: config.FromFlag(k)})
 	}
-	s, _, err := LoadConfig(LoadOptions{Flags: flags, Strict: true, Getenv: func(string) string { return "" }})
+	s, _, err := conf.LoadConfig(conf.LoadOptions{Flags: flags, Strict: true, Getenv: func(string) string { return "" }})
 	require.NoError(tb, err)
 	return s
 }

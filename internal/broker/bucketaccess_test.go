@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/broker/addon/tiering"
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/disk/objectstore"
 	"rmq/internal/disk/objectstore/s3test"
 )
@@ -25,7 +26,7 @@ func TestBucketAccessSettings(t *testing.T) {
 	})
 	put := func(lines ...string) error {
 		text := strings.Join(append(s3.Keys()[:2], lines...), "\n")
-		c, _, err := LoadConfig(LoadOptions{Text: []byte(text)})
+		c, _, err := conf.LoadConfig(conf.LoadOptions{Text: []byte(text)})
 		if err != nil {
 			return err
 		}

@@ -9,6 +9,9 @@ import (
 
 	"rmq/internal/base/memory"
 	"rmq/internal/base/version"
+	"rmq/internal/broker/core/clients"
+	"rmq/internal/broker/core/conf"
+	"rmq/internal/broker/core/metadata"
 	"rmq/internal/broker/core/metrics"
 	"rmq/internal/broker/core/rpc"
 )
@@ -33,11 +36,17 @@ func (b *Broker) LeaderAddr() string {
 // Memory returns the bytes of memory that the process may use: its limit, or else all of the machine.
 func (b *Broker) Memory() int64 { return b.env.HostMemory }
 
+// Metadata returns the topics, groups and users. The broker must have started.
+func (b *Broker) Metadata() *metadata.Service { return b.meta }
+
+// Clients returns the connected clients and the offsets of their groups. The broker must have started.
+func (b *Broker) Clients() *clients.Service { return b.clients }
+
 // Budget returns the quotas from which a front end takes the memory for its clients.
 func (b *Broker) Budget() *memory.Budget { return b.env.Memory }
 
 // Reload applies the live keys of next, the configuration as it was read again.
-func (b *Broker) Reload(next *Settings) error { return b.reconfig.Reload(next) }
+func (b *Broker) Reload(next *conf.Settings) error { return b.reconfig.Reload(next) }
 
 // Alive returns the reasons to replace the process: faults that it cannot recover from. A stalled disk is not one.
 func (b *Broker) Alive() []string { return b.monitor.Alive() }

@@ -103,7 +103,7 @@ func TestForwarderAtNodeIsNoAdmin(t *testing.T) {
 	master, _ := startFar(t, masterHost, slaveHost)
 	replica, _ := startFarSlave(t, master, external)
 	connectFrom(t, master, "127.0.0.1").send("T", 0, "x")
-	require.Eventually(t, func() bool { return replica.Topics.Get("T") != nil && replica.lead.Follows() }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return replica.meta.Topics.Get("T") != nil && replica.lead.Follows() }, eventually, time.Millisecond)
 	promote := request(codec.RequestPromoteReplica, "acceptLoss", "true")
 	require.Contains(t, connectFrom(t, replica, masterHost).refused(promote, protocol.ResponseNoPermission), "forwarder")
 }

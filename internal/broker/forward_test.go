@@ -85,7 +85,7 @@ func TestFollowerForwardsSends(t *testing.T) {
 
 	// A topic that is not there yet is made by the leader.
 	f.send("New", 3, "x")
-	require.NotNil(t, lead.Topics.Get("New"))
+	require.NotNil(t, lead.meta.Topics.Get("New"))
 
 	// One whose client has gone.
 	_, end, _ := lead.store.QueueRange("T", 0)
@@ -119,7 +119,7 @@ func TestFollowerForwardsSends(t *testing.T) {
 	off.Body = []byte("writeForwardingEnable=false\n")
 	f.require(f.call(off), protocol.ResponseSuccess)
 	f.require(f.call(sendRequest("T", 0, "off")), protocol.ResponseServiceNotAvailable)
-	require.Nil(t, follow.Topics.Get("Unknown"))
+	require.Nil(t, follow.meta.Topics.Get("Unknown"))
 }
 
 // Proves that a message which a consumer gives back, and the question who is in its group, go from a follower to the leader.
@@ -134,7 +134,7 @@ func TestFollowerAsksLeader(t *testing.T) {
 	l.require(l.call(withBody(request(codec.RequestHeartBeat), beat)), protocol.ResponseSuccess)
 	rec := l.pull("g", "T", 0, 0, "*", 0).records[0]
 	f.require(f.call(sendBackRequest(&rec, "g", 1)), protocol.ResponseSuccess)
-	require.NotNil(t, lead.Topics.Get("%RETRY%g"))
+	require.NotNil(t, lead.meta.Topics.Get("%RETRY%g"))
 	resp := f.call(request(codec.RequestGetConsumerListByGroup, "consumerGroup", "g"))
 	f.require(resp, protocol.ResponseSuccess)
 	require.Contains(t, string(resp.Body), "c1")

@@ -205,7 +205,7 @@ func TestFullDiskOfSlave(t *testing.T) {
 	master.beat("client", "G", "T")
 	master.commitTo("G", "T", 0)
 	end := master.bury()
-	until(t, "the slave has the offset", func() bool { return slave.b.Offsets.Offsets("G", "T") != nil })
+	until(t, "the slave has the offset", func() bool { return slave.b.clients.Offsets.Offsets("G", "T") != nil })
 	slave.disk.percent.Store(87)
 	slave.awaitHolder("consumer group G")
 

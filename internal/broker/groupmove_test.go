@@ -189,9 +189,9 @@ func TestHeldPopFollowsAdministrator(t *testing.T) {
 	r.require(<-done, protocol.ResponseSuccess)
 
 	done = hold()
-	off := *b.Groups.Get("g")
+	off := *b.meta.Groups.Get("g")
 	off.ConsumeEnable = false
-	require.NoError(t, b.Groups.Put(&off))
+	require.NoError(t, b.meta.Groups.Put(&off))
 	r.write("1")
 	r.require(<-done, protocol.ResponseNoPermission)
 }
@@ -226,7 +226,7 @@ func TestCloneCopiesOpenMessages(t *testing.T) {
 		require.Equal(t, []string{"1", "4"}, append(copied.take(0), copied.take(0)...))
 
 		clone("pulls")
-		require.EqualValues(t, 1, r.b.Offsets.Offsets("pulls", chats)[0])
+		require.EqualValues(t, 1, r.b.clients.Offsets.Offsets("pulls", chats)[0])
 	})
 }
 
@@ -323,7 +323,7 @@ func TestRetriesWithoutLimit(t *testing.T) {
 	b, p := startSmall(t)
 	g := protocol.NewSubscriptionGroupConfig("g")
 	g.RetryMaxTimes = -1
-	require.NoError(t, b.Groups.Put(g))
+	require.NoError(t, b.meta.Groups.Put(g))
 	p.send("t", 0, "x")
 	p.dispatched()
 	for range 20 {

@@ -57,7 +57,7 @@ func TestMasterComesBackElsewhere(t *testing.T) {
 	follows := func(topic string, m *Broker) {
 		t.Helper()
 		require.Eventually(t, func() bool {
-			return slave.Topics.Get(topic) != nil && slave.Replication().Client == m.env.Conf().ClientAddr()
+			return slave.meta.Topics.Get(topic) != nil && slave.Replication().Client == m.env.Conf().ClientAddr()
 		}, eventually, 5*time.Millisecond, topic)
 		require.Equal(t, ha, *slave.slave.HAMaster.Load())
 	}
@@ -88,7 +88,7 @@ func TestMasterFoundBeside(t *testing.T) {
 			},
 		})
 		found := func() bool {
-			return slave.Topics.Get("T") != nil && slave.Replication().Client == master.env.Conf().ClientAddr()
+			return slave.meta.Topics.Get("T") != nil && slave.Replication().Client == master.env.Conf().ClientAddr()
 		}
 		if other {
 			slave.slave.GuessMaster(t.Context())

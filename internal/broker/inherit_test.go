@@ -16,9 +16,9 @@ func TestSplitRetry(t *testing.T) {
 	b, p := startSmall(t)
 	p.send("b_T", 0, "x")
 	p.send("T", 0, "x")
-	b.Groups.Find("a")
-	b.Groups.Find("a_T")
-	b.Offsets.Commit([]byte("a_b"), []byte("%RETRY%a_b_T"), 0, 0)
+	b.meta.Groups.Find("a")
+	b.meta.Groups.Find("a_T")
+	b.clients.Offsets.Commit([]byte("a_b"), []byte("%RETRY%a_b_T"), 0, 0)
 	for retry, want := range map[string][2]string{
 		"%RETRY%a_b_T": {"a_b", "T"}, "%RETRY%a+b_T": {"a", "b_T"}, "%RETRY%a_T": {}, "%RETRY%a": {}, "%RETRY%a_gone": {},
 	} {
@@ -51,15 +51,15 @@ func TestSlaveOfApacheStartsAgain(t *testing.T) {
 func TestOrdinaryRetriesAreNotInherited(t *testing.T) {
 	b, p := startSmall(t)
 	p.send("T", 0, "x")
-	b.Groups.Find("a")
-	_, err := b.Topics.CreateRetry(t.Context(), "a_T", 1, false, false)
+	b.meta.Groups.Find("a")
+	_, err := b.meta.Topics.CreateRetry(t.Context(), "a_T", 1, false, false)
 	require.NoError(t, err)
 	p.send("%RETRY%a_T", 0, "of another group", names.PropRetryTopic, "T")
-	_, err = b.Groups.Delete("a_T")
+	_, err = b.meta.Groups.Delete("a_T")
 	require.NoError(t, err)
 	p.dispatched()
 
 	require.NoError(t, b.receive.InheritPops(t.Context()))
-	require.Nil(t, b.Topics.Get("%RETRY%a"))
-	require.Empty(t, b.Offsets.TopicsOf("a"))
+	require.Nil(t, b.meta.Topics.Get("%RETRY%a"))
+	require.Empty(t, b.clients.Offsets.TopicsOf("a"))
 }

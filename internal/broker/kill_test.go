@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/wire/remoting"
 	"rmq/remoting/protocol"
@@ -32,7 +33,7 @@ func TestMain(m *testing.M) {
 // brokerToKill is a broker in a process of its own. It ends when it is killed, or when its input ends.
 func brokerToKill(dir string) {
 	err := func() error {
-		s, _, err := LoadConfig(LoadOptions{File: "broker.conf", Text: []byte(os.Getenv("BROKER_TEST_KILL_CONF")), Strict: true})
+		s, _, err := conf.LoadConfig(conf.LoadOptions{File: "broker.conf", Text: []byte(os.Getenv("BROKER_TEST_KILL_CONF")), Strict: true})
 		if err != nil {
 			return err
 		}

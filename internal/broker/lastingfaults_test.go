@@ -12,6 +12,8 @@ import (
 
 	"rmq/internal/base/vfs"
 	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/broker/core/conf"
+	"rmq/internal/broker/ops/restore"
 	"rmq/internal/disk/objectstore/s3test"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/server/health"
@@ -155,7 +157,7 @@ func plantLaggingSlave(t *testing.T) {
 }
 
 func plantDeadMember(t *testing.T) {
-	var all []*Settings
+	var all []*conf.Settings
 	for _, keys := range nodesOf(t, "raft") {
 		all = append(all, settings(t, t.TempDir(), keys...))
 	}
@@ -218,7 +220,7 @@ func plantSecondWriter(t *testing.T) {
 	require.NoError(t, stopBroker(b))
 
 	restored := tiered(t, s3, t.TempDir())
-	_, err := Restore(t.Context(), BucketOptions{Config: restored.Get()})
+	_, err := restore.Run(t.Context(), restore.Options{Config: restored.Get()})
 	require.NoError(t, err)
 	second := startBroker(t, Options{Settings: restored})
 	connect(t, second).send("T", 0, "only in the copy")

@@ -28,7 +28,7 @@ func startOrdered(t *testing.T) (b *Broker, shift *atomic.Int64, owner *peer) {
 func gone(t *testing.T, b *Broker, owner *peer) {
 	t.Helper()
 	require.NoError(t, owner.conn.Close())
-	require.Eventually(t, func() bool { return b.Locks.SomeLost.Load() }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return b.clients.Locks.SomeLost.Load() }, eventually, time.Millisecond)
 }
 
 // Proves that the queues of an ordered consumer that has died are free soon after its connection has ended, and that the other members hear
@@ -65,7 +65,7 @@ func TestLivingOwnerKeepsQueues(t *testing.T) {
 			gone(t, b, owner)
 			back(connect(t, b))
 			shift.Store(int64(clients.LostPatience))
-			require.Empty(t, b.Locks.FreeLost())
+			require.Empty(t, b.clients.Locks.FreeLost())
 			require.Empty(t, next.lockOf("G", "second", 0))
 		})
 	}
@@ -74,9 +74,9 @@ func TestLivingOwnerKeepsQueues(t *testing.T) {
 		again := connect(t, b)
 		again.beat("first", "G", "T")
 		require.NoError(t, owner.conn.Close())
-		require.Eventually(t, func() bool { return len(b.Consumers.Members("G")) == 1 }, eventually, time.Millisecond)
+		require.Eventually(t, func() bool { return len(b.clients.Consumers.Members("G")) == 1 }, eventually, time.Millisecond)
 		shift.Store(int64(clients.LostPatience))
-		require.Empty(t, b.Locks.FreeLost())
+		require.Empty(t, b.clients.Locks.FreeLost())
 		require.Empty(t, connect(t, b).lockOf("G", "second", 0))
 	})
 }

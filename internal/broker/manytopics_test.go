@@ -23,7 +23,7 @@ func TestManyTopics(t *testing.T) {
 	require.NoError(t, b.Start(t.Context()))
 	ns.await(names.TopicSelfTest)
 	p := connect(t, b)
-	system := b.Topics.Len()
+	system := b.meta.Topics.Len()
 	var list codec.TopicConfigList
 	var created []string
 	for i := range metadata.LargeTopicTable + 100 {
@@ -38,8 +38,8 @@ func TestManyTopics(t *testing.T) {
 	}
 	p.ask(withBody(codec.RequestUpdateAndCreateTopicList, list), nil)
 	ns.await("T1099")
-	require.Len(t, b.Topics.All(), system+len(created))
-	require.EqualValues(t, 5, b.Topics.Get("T7").WriteQueueNums)
+	require.Len(t, b.meta.Topics.All(), system+len(created))
+	require.EqualValues(t, 5, b.meta.Topics.Get("T7").WriteQueueNums)
 	for _, topic := range []string{"T7", "T8"} {
 		p.send(topic, 0, "x")
 		p.dispatched()
@@ -51,7 +51,7 @@ func TestManyTopics(t *testing.T) {
 		return withBody(codec.RequestDeleteTopicList, codec.TopicList{TopicList: topics})
 	}
 	require.Contains(t, p.refused(deleting("T7", names.TopicSelfTest), protocol.ResponseInvalidParameter), "system topic")
-	require.NotNil(t, b.Topics.Get("T7"))
+	require.NotNil(t, b.meta.Topics.Get("T7"))
 	fulls := func() int {
 		ns.mu.Lock()
 		defer ns.mu.Unlock()
@@ -60,14 +60,14 @@ func TestManyTopics(t *testing.T) {
 	before := fulls()
 	p.ask(deleting(created[8:]...), nil)
 	require.Equal(t, before, fulls())
-	require.Equal(t, []string{"T7"}, b.Offsets.TopicsOf("G"))
+	require.Equal(t, []string{"T7"}, b.clients.Offsets.TopicsOf("G"))
 	low, high, _ := b.store.QueueRange("T8", 0)
 	require.Equal(t, [2]int64{1, 1}, [2]int64{low, high})
 	require.NoError(t, b.Shutdown(t.Context()))
 
 	b = startBroker(t, Options{Settings: settings(t, dir)})
-	require.Equal(t, system+8, b.Topics.Len())
-	require.EqualValues(t, 5, b.Topics.Get("T7").WriteQueueNums)
+	require.Equal(t, system+8, b.meta.Topics.Len())
+	require.EqualValues(t, 5, b.meta.Topics.Get("T7").WriteQueueNums)
 }
 
 // Proves that a scrape has totals instead of more topics than a metric may have.

@@ -102,7 +102,7 @@ func TestScrapeInBlocks(t *testing.T) {
 	for i := range 300 {
 		topics = append(topics, &protocol.TopicConfig{TopicName: fmt.Sprint(strings.Repeat("t", 100), i), ReadQueueNums: 1, WriteQueueNums: 1, Perm: 6})
 	}
-	require.NoError(t, b.Topics.Put(t.Context(), topics...))
+	require.NoError(t, b.meta.Topics.Put(t.Context(), topics...))
 	for _, c := range topics {
 		p.send(c.TopicName, 0, "m")
 	}

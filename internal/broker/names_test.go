@@ -13,6 +13,7 @@ import (
 	"rmq/engine/storetool"
 	"rmq/internal/base/vfs"
 	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/broker/ops/restore"
 	"rmq/internal/disk/objectstore/s3test"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/wire/codec"
@@ -119,10 +120,10 @@ func TestAcceptedNames(t *testing.T) {
 	clear(lites) // they have only their messages on the disk
 	checkAndStop()
 
-	restored := BucketOptions{FS: disk, Config: tiered(t, s3, "/restored").Get()}
-	_, err := VerifyBucket(t.Context(), restored, func(err error) { t.Error(err) })
+	restored := restore.Options{FS: disk, Config: tiered(t, s3, "/restored").Get()}
+	_, err := restore.Verify(t.Context(), restored, func(err error) { t.Error(err) })
 	require.NoError(t, err)
-	_, err = Restore(t.Context(), restored)
+	_, err = restore.Run(t.Context(), restored)
 	require.NoError(t, err)
 	p = start("/restored")
 	checkAndStop()

@@ -53,7 +53,7 @@ func TestRetryWithoutSlave(t *testing.T) {
 	b, p := startAlone(t, Options{}, "messageDelayLevel=1s 1s 1s")
 	g := protocol.NewSubscriptionGroupConfig("G")
 	g.RetryMaxTimes = 1
-	require.NoError(t, b.Groups.Put(g))
+	require.NoError(t, b.meta.Groups.Put(g))
 	p.require(p.call(sendRequest("T", 0, "bad")), protocol.ResponseSlaveNotAvailable)
 	r := p.await("T", 0, 0)
 	p.require(p.call(sendBackRequest(&r, "G", 0)), protocol.ResponseSuccess)
@@ -62,7 +62,7 @@ func TestRetryWithoutSlave(t *testing.T) {
 	p.require(p.call(sendBackRequest(&r, "G", 0)), protocol.ResponseSuccess)
 	p.await("%DLQ%G", 0, 0)
 	onlyOnce(t, b, "%DLQ%G", 1, produce.FirstRetryLevel)
-	require.EqualValues(t, 2, b.Stats.Group([]byte("G"), []byte("T")).SendBack.Nums())
+	require.EqualValues(t, 2, b.env.Stats.Group([]byte("G"), []byte("T")).SendBack.Nums())
 }
 
 // Proves that without a slave a recall is confirmed and works, and that the timed message beside it comes once.
@@ -89,7 +89,7 @@ func TestAdminWithoutSlave(t *testing.T) {
 	b, p := startAlone(t, Options{})
 	p.ask(topicRequest("T"), nil)
 	p.require(p.call(sendRequest("T", 0, "x")), protocol.ResponseSlaveNotAvailable)
-	require.EqualValues(t, 1, b.Stats.Topic([]byte("T")).Put.Nums())
+	require.EqualValues(t, 1, b.env.Stats.Topic([]byte("T")).Put.Nums())
 	group := codec.NewRequest(codec.RequestUpdateAndCreateSubscriptionGroup)
 	group.Body = codec.EncodeBody(protocol.NewSubscriptionGroupConfig("G"))
 	p.ask(group, nil)
@@ -101,5 +101,5 @@ func TestAdminWithoutSlave(t *testing.T) {
 	p.ask(configUpdate("brokerPermission=4"), nil)
 	p.ask(request(codec.RequestDeleteSubscriptionGroup, "groupName", "G"), nil)
 	p.ask(request(codec.RequestDeleteTopicInBroker, "topic", "T"), nil)
-	require.Nil(t, b.Topics.Get("T"))
+	require.Nil(t, b.meta.Topics.Get("T"))
 }

@@ -36,13 +36,13 @@ func newBlackout(t *testing.T) *blackout {
 	}
 	o.elect(0)
 	o.send(0, survivingEnd)
-	o.members[0].Offsets.Commit([]byte("Other"), []byte("T"), 0, 1)
+	o.members[0].clients.Offsets.Commit([]byte("Other"), []byte("T"), 0, 1)
 	require.NoError(t, o.members[0].saveTables())
 
 	o.hub.elect("", "")
 	awaitRole(t, o.members[0], false)
 	for _, b := range o.members {
-		require.Eventually(t, func() bool { return b.Offsets.Offsets("Other", "T") != nil }, eventually, time.Millisecond)
+		require.Eventually(t, func() bool { return b.clients.Offsets.Offsets("Other", "T") != nil }, eventually, time.Millisecond)
 		b.store.Backend.(*fifth).gap.Store(true)
 	}
 	return o
@@ -71,7 +71,7 @@ func (o *blackout) refill() {
 }
 
 func (o *blackout) commit(id int, offset int64) {
-	o.members[id].Offsets.Commit([]byte("G"), []byte("T"), 0, offset)
+	o.members[id].clients.Offsets.Commit([]byte("G"), []byte("T"), 0, offset)
 }
 
 func (o *blackout) requireServed(id int, offset int64) {
@@ -83,7 +83,7 @@ func (o *blackout) requireMoved(id int) {
 	got := connect(o.T, o.members[id]).pull("G", "T", 0, consumedEnd, "*", 0)
 	require.Equal(o, protocol.ResponsePullOffsetMoved, got.code)
 	require.EqualValues(o, survivingEnd, got.header.NextBeginOffset)
-	committed, _ := o.members[id].Offsets.Query([]byte("G"), []byte("T"), 0)
+	committed, _ := o.members[id].clients.Offsets.Query([]byte("G"), []byte("T"), 0)
 	require.LessOrEqual(o, committed, int64(survivingEnd))
 }
 
@@ -110,7 +110,7 @@ func TestBoundsOutliveLeader(t *testing.T) {
 		"a follower has passed a commit on": func(o *blackout) {
 			o.refill()
 			o.commit(0, survivingEnd)
-			follower := o.members[1].Offsets
+			follower := o.members[1].clients.Offsets
 			require.NoError(o, o.members[0].saveTables())
 			require.Eventually(o, func() bool { return follower.Offsets("G", "T") != nil }, eventually, time.Millisecond)
 			o.commit(1, consumedEnd)

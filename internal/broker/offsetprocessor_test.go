@@ -47,7 +47,7 @@ func TestQueryOffset(t *testing.T) {
 	p.dispatched()
 	p.refused(query("0"), protocol.ResponseQueryNotFound)
 
-	p.b.Groups.Find("G")
+	p.b.meta.Groups.Find("G")
 	commit := func(fields ...string) *codec.Command {
 		return request(codec.RequestUpdateConsumerOffset, append([]string{"consumerGroup", "G", "topic", "T"}, fields...)...)
 	}
@@ -64,7 +64,7 @@ func TestQueryOffset(t *testing.T) {
 	// One-way, as Java sends it: no answer, and it counts.
 	req := commit("queueId", "2", "commitOffset", "9")
 	require.NoError(t, p.conn.Oneway(req))
-	require.Eventually(t, func() bool { return p.b.Offsets.Offsets("G", "T")[2] == 9 }, eventually, tick)
+	require.Eventually(t, func() bool { return p.b.clients.Offsets.Offsets("G", "T")[2] == 9 }, eventually, tick)
 }
 
 // Bounds and times of a queue, and 0 where there is nothing.
@@ -116,7 +116,7 @@ func TestNoNegativeOffsets(t *testing.T) {
 	p.ask(topicRequest("T"), nil)
 	for queue := range 4 {
 		p.pull("pulled", "T", queue, 0, "*", 0)
-		p.b.Groups.Find("committed")
+		p.b.meta.Groups.Find("committed")
 		p.ask(request(codec.RequestUpdateConsumerOffset, "consumerGroup", "committed", "topic", "T", "queueId", strconv.Itoa(queue), "commitOffset", "-1"), nil)
 	}
 	for _, group := range []string{"pulled", "committed"} {
@@ -140,7 +140,7 @@ func TestResetOffset(t *testing.T) {
 		p.send("T", 0, "x")
 	}
 	p.dispatched()
-	b.Groups.Find("G")
+	b.meta.Groups.Find("G")
 	reset := func(more ...string) *codec.Command {
 		return request(codec.RequestInvokeBrokerToResetOffset, append([]string{"topic", "T", "group", "G", "timestamp", "-1", "isForce", "true"}, more...)...)
 	}
@@ -199,7 +199,7 @@ func TestHeldPullHears(t *testing.T) {
 		return answer
 	}
 	reset := request(codec.RequestInvokeBrokerToResetOffset, "topic", "T", "group", "Other", "timestamp", "-1", "isForce", "true")
-	b.Groups.Find("Other")
+	b.meta.Groups.Find("Other")
 	answer := hold()
 	admin.ask(reset, nil)
 	require.Equal(t, 1, b.pull.Holds.Len(), "it is another group's")
@@ -207,8 +207,8 @@ func TestHeldPullHears(t *testing.T) {
 	got := parsePulled(t, <-answer)
 	require.Equal(t, protocol.ResponsePullOffsetMoved, got.code)
 	require.Equal(t, "OFFSET_RESET", got.remark)
-	require.False(t, b.Offsets.HasReset("G", "T", 0))
-	require.True(t, b.Offsets.HasReset("G", "T", 1))
+	require.False(t, b.clients.Offsets.HasReset("G", "T", 0))
+	require.True(t, b.clients.Offsets.HasReset("G", "T", 1))
 	answer = hold()
 	admin.ask(request(codec.RequestDeleteTopicInBroker, "topic", "T"), nil)
 	require.Equal(t, protocol.ResponseTopicNotExist, parsePulled(t, <-answer).code)
@@ -222,22 +222,22 @@ func TestCloneAndCorrection(t *testing.T) {
 		p.ask(topicRequest(topic), nil)
 	}
 	set := func(group, topic string, queue int32, offset int64) {
-		p.b.Offsets.Commit([]byte(group), []byte(topic), queue, offset)
+		p.b.clients.Offsets.Commit([]byte(group), []byte(topic), queue, offset)
 	}
 	set("src", "T", 0, 4)
 	set("src", "T", 1, 6)
 	set("src", "U", 0, 9)
 	set("src", "Unknown", 0, 1)
 	p.ask(request(codec.RequestCloneGroupOffset, "srcGroup", "src", "destGroup", "one", "topic", "T", "offline", "false"), nil)
-	require.Equal(t, []string{"T"}, p.b.Offsets.TopicsOf("one"))
+	require.Equal(t, []string{"T"}, p.b.clients.Offsets.TopicsOf("one"))
 	p.ask(request(codec.RequestCloneGroupOffset, "srcGroup", "src", "destGroup", "all", "topic", "", "offline", "false"), nil)
-	require.Equal(t, []string{"T", "U"}, p.b.Offsets.TopicsOf("all"))
-	require.Equal(t, map[int32]int64{0: 4, 1: 6, 2: 0, 3: 0}, p.b.Offsets.Offsets("all", "T"), "src reads the other queues from 0")
+	require.Equal(t, []string{"T", "U"}, p.b.clients.Offsets.TopicsOf("all"))
+	require.Equal(t, map[int32]int64{0: 4, 1: 6, 2: 0, 3: 0}, p.b.clients.Offsets.Offsets("all", "T"), "src reads the other queues from 0")
 	p.beat("c", "src", "U")
 	p.ask(request(codec.RequestCloneGroupOffset, "srcGroup", "src", "destGroup", "two", "topic", "T", "offline", "false"), nil)
-	require.Nil(t, p.b.Offsets.TopicsOf("two"), "online and without the topic")
+	require.Nil(t, p.b.clients.Offsets.TopicsOf("two"), "online and without the topic")
 	p.ask(request(codec.RequestCloneGroupOffset, "srcGroup", "src", "destGroup", "two", "topic", "T", "offline", "true"), nil)
-	require.Equal(t, []string{"T"}, p.b.Offsets.TopicsOf("two"))
+	require.Equal(t, []string{"T"}, p.b.clients.Offsets.TopicsOf("two"))
 
 	set("low", "T", 0, 1)
 	correct := func(filter string) map[int32]int64 {
@@ -250,7 +250,7 @@ func TestCloneAndCorrection(t *testing.T) {
 	require.Equal(t, map[int32]int64{0: 1, 1: 2, 2: 0, 3: 0}, correct(""))
 	set("behind", "T", 0, 0)
 	require.Equal(t, map[int32]int64{0: 4, 1: 6, 2: 0, 3: 0}, correct("low, behind"))
-	require.Nil(t, p.b.Offsets.TopicsOf("low"))
+	require.Nil(t, p.b.clients.Offsets.TopicsOf("low"))
 
 	var all codec.ConsumerOffsetWrapper
 	p.ask(request(codec.RequestGetAllConsumerOffset), &all)

@@ -34,9 +34,9 @@ func TestChangeAcrossResignation(t *testing.T) {
 	}
 
 	topic := func() *codec.Command { return p.call(topicRequest("made")) }
-	require.Contains(t, rejected(&b.Topics.Saver, topic), reject.UnknownOutcome)
+	require.Contains(t, rejected(&b.meta.Topics.Saver, topic), reject.UnknownOutcome)
 	group := func() *codec.Command { return p.setGroup("made") }
-	require.Contains(t, rejected(&b.Groups.Saver, group), reject.UnknownOutcome)
+	require.Contains(t, rejected(&b.meta.Groups.Saver, group), reject.UnknownOutcome)
 	reset := func() *codec.Command {
 		return p.call(request(codec.RequestInvokeBrokerToResetOffset, "topic", "T", "group", "G", "timestamp", "-1", "isForce", "true"))
 	}
@@ -50,5 +50,5 @@ func TestChangeAcrossResignation(t *testing.T) {
 	}
 	require.Contains(t, rejected(&b.clients.Offsets.Saver, forget), reject.UnknownOutcome)
 	send := func() *codec.Command { return p.call(sendRequest("new", 0, "x")) }
-	require.NotContains(t, rejected(&b.Topics.Saver, send), reject.UnknownOutcome, "the message is not stored")
+	require.NotContains(t, rejected(&b.meta.Topics.Saver, send), reject.UnknownOutcome, "the message is not stored")
 }

@@ -48,7 +48,7 @@ func TestGroupsOutliveRestart(t *testing.T) {
 	var list codec.GetConsumerListResponseBody
 	p.ask(request(codec.RequestGetConsumerListByGroup, "consumerGroup", "G"), &list)
 	require.Equal(t, []string{"first", "second"}, list.ConsumerIDList)
-	require.Len(t, b.Consumers.Members("G"), 1)
+	require.Len(t, b.clients.Consumers.Members("G"), 1)
 	require.Empty(t, q.lockOf("G", "second", 0, 1))
 	require.Equal(t, brokertest.QueuesOf(0, 1), p.lockOf("G", "first", 0, 1))
 }
@@ -67,11 +67,11 @@ func TestFollowerWaitsForMembers(t *testing.T) {
 	clock.Advance(clients.ReturnLate - time.Second)
 	h.elect("1", "127.0.0.1:1")
 	awaitRole(t, b, true)
-	b.Consumers.ExpireAbsent()
-	require.Equal(t, []string{"first", "second"}, b.Consumers.ClientIDs("G"))
+	b.clients.Consumers.ExpireAbsent()
+	require.Equal(t, []string{"first", "second"}, b.clients.Consumers.ClientIDs("G"))
 	clock.Advance(time.Second)
-	b.Consumers.ExpireAbsent()
-	require.Empty(t, b.Consumers.ClientIDs("G"))
+	b.clients.Consumers.ExpireAbsent()
+	require.Empty(t, b.clients.Consumers.ClientIDs("G"))
 }
 
 // Proves that the node that leads next knows who holds which queue, and that one which does not lead gives none away.
@@ -83,7 +83,7 @@ func TestLocksFollowLeader(t *testing.T) {
 	awaitRole(t, a, true)
 	pa, pb := connect(t, a), connect(t, b)
 	require.Equal(t, brokertest.QueuesOf(0, 1), pa.lockOf("G", "first", 0, 1))
-	require.Eventually(t, func() bool { return b.Locks.HasUnexpired("G") }, eventually, tick)
+	require.Eventually(t, func() bool { return b.clients.Locks.HasUnexpired("G") }, eventually, tick)
 	require.Equal(t, brokertest.QueuesOf(0), pb.lockOf("G", "first", 0), "renewed by a client that has another route")
 	require.Empty(t, pb.lockOf("G", "second", 0, 2))
 
@@ -118,7 +118,7 @@ func TestLateRequests(t *testing.T) {
 	}}}
 	beat := withBody(request(codec.RequestHeartBeat), d)
 	p.ask(beat, nil)
-	require.Equal(t, []string{"gone"}, b.Consumers.ClientIDs("G"))
+	require.Equal(t, []string{"gone"}, b.clients.Consumers.ClientIDs("G"))
 	p.ask(request(codec.RequestUnregisterClient, "clientID", "gone", "producerGroup", "PG", "consumerGroup", "G"), nil)
 	again := func(req *codec.Command) {
 		b.mux.Conns.Range(func(k, _ any) bool {
@@ -127,8 +127,8 @@ func TestLateRequests(t *testing.T) {
 		})
 	}
 	again(beat)
-	require.Empty(t, b.Consumers.ClientIDs("G"))
-	require.Nil(t, b.Producers.PickIf("PG", func(*clients.ClientChannel) bool { return true }))
+	require.Empty(t, b.clients.Consumers.ClientIDs("G"))
+	require.Nil(t, b.clients.Producers.PickIf("PG", func(*clients.ClientChannel) bool { return true }))
 	queues := codec.LockBatchBody{ConsumerGroup: "G", ClientID: "gone", MQSet: brokertest.QueuesOf(0, 1)}
 	lock := withBody(request(codec.RequestLockBatchMQ), queues)
 	p.ask(lock, nil)
@@ -137,5 +137,5 @@ func TestLateRequests(t *testing.T) {
 	require.Equal(t, brokertest.QueuesOf(0, 1), p.lockOf("G", "other", 0, 1))
 
 	p.ask(beat, nil) // it is back
-	require.Equal(t, []string{"gone"}, b.Consumers.ClientIDs("G"))
+	require.Equal(t, []string{"gone"}, b.clients.Consumers.ClientIDs("G"))
 }

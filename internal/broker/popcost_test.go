@@ -120,7 +120,7 @@ func TestPopSkipsFinishedQueues(t *testing.T) {
 		reads.Add(1)
 		return time.Now()
 	}})
-	require.NoError(t, b.Topics.Put(t.Context(), protocol.NewTopicConfig("t", queues)))
+	require.NoError(t, b.meta.Topics.Put(t.Context(), protocol.NewTopicConfig("t", queues)))
 	p := connect(t, b)
 
 	fewest := int64(math.MaxInt64) // a sweep visits all

@@ -45,9 +45,9 @@ func TestPopRestoresOffset(t *testing.T) {
 	got := p.pop(popRequest("g", "t", time.Hour, 0))
 	require.Len(t, got, 1)
 	require.Equal(t, protocol.ResponseSuccess, p.ack("g", "t", got[0]))
-	b.Offsets.Commit([]byte("g"), []byte("t"), 0, 0)
+	b.clients.Offsets.Commit([]byte("g"), []byte("t"), 0, 0)
 	require.Empty(t, p.pop(popRequest("g", "t", time.Hour, 0)))
-	offset, _ := b.Offsets.Query([]byte("g"), []byte("t"), 0)
+	offset, _ := b.clients.Offsets.Query([]byte("g"), []byte("t"), 0)
 	require.EqualValues(t, 1, offset)
 }
 

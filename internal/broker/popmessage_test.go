@@ -93,9 +93,9 @@ func TestPop(t *testing.T) {
 	require.EqualValues(t, 1, again[0].times)
 	require.Equal(t, protocol.ResponseNoMessage, p.ack("g", "t", got[0]))
 
-	group := *b.Groups.Get("g")
+	group := *b.meta.Groups.Get("g")
 	group.RetryMaxTimes = 1
-	require.NoError(t, b.Groups.Put(&group))
+	require.NoError(t, b.meta.Groups.Put(&group))
 	require.Equal(t, protocol.ResponseSuccess, p.hide("g", "t", again[0], 0))
 	require.Eventually(t, func() bool {
 		_, high, _ := b.store.QueueRange("%DLQ%g", 0)
@@ -148,7 +148,7 @@ func TestPopAfterRestart(t *testing.T) {
 	for _, m := range append(next, got[2], got[5]) {
 		require.Equal(t, protocol.ResponseSuccess, p.ack("g", "t", m))
 	}
-	offset, ok := b.Offsets.Query([]byte("g"), []byte("t"), 0)
+	offset, ok := b.clients.Offsets.Query([]byte("g"), []byte("t"), 0)
 	require.True(t, ok)
 	require.EqualValues(t, 10, offset)
 }
@@ -255,7 +255,7 @@ func TestPopAnswerLost(t *testing.T) {
 // pass over what has come since.
 func TestPopBeginIsSaved(t *testing.T) {
 	b, p := startSmall(t)
-	require.NoError(t, b.Topics.Put(t.Context(), protocol.NewTopicConfig("t", 1)))
+	require.NoError(t, b.meta.Topics.Put(t.Context(), protocol.NewTopicConfig("t", 1)))
 	require.Empty(t, p.pop(popRequest("g", "t", time.Minute, 0)))
 	require.NotNil(t, b.receive.Pops.Table.Find(pop.Key{Group: "g", Topic: "t", ID: 0}))
 	require.False(t, b.receive.Pops.Saver.Dirty())
@@ -276,7 +276,7 @@ func TestPopBesidePull(t *testing.T) {
 	for _, m := range got {
 		require.EqualValues(t, 1, m.queue)
 	}
-	b.Offsets.Commit([]byte("g"), []byte("t"), 0, 2)
+	b.clients.Offsets.Commit([]byte("g"), []byte("t"), 0, 2)
 	clock.move(receive.PopPulled + time.Second)
 	rest := p.pop(popRequest("g", "t", time.Minute, 0))
 	require.Len(t, rest, 1)
@@ -370,7 +370,7 @@ func TestRequestMode(t *testing.T) {
 		return r.Assignments
 	}
 	require.Empty(t, assigned("a", "AVG"), "there is no topic")
-	require.NoError(t, b.Topics.Put(t.Context(), protocol.NewTopicConfig("t", 5)))
+	require.NoError(t, b.meta.Topics.Put(t.Context(), protocol.NewTopicConfig("t", 5)))
 	other := connect(t, b)
 	p.beat("a", "g", "t")
 	other.beat("b", "g", "t")
@@ -446,7 +446,7 @@ func TestPopOrderedReset(t *testing.T) {
 	}
 	require.Equal(t, []string{"0", "1", "2"}, ordered())
 	require.Empty(t, ordered())
-	b.Offsets.Reset("g", "t", 0, 1)
+	b.clients.Offsets.Reset("g", "t", 0, 1)
 	require.Equal(t, []string{"1", "2"}, ordered())
 }
 
@@ -455,7 +455,7 @@ func TestPopLargestValues(t *testing.T) {
 	b, p := startSmall(t)
 	group := protocol.NewSubscriptionGroupConfig("g")
 	group.RetryMaxTimes = math.MaxInt32
-	require.NoError(t, b.Groups.Put(group))
+	require.NoError(t, b.meta.Groups.Put(group))
 	p.send("t", 0, "0")
 	p.dispatched()
 	got := p.pop(popRequest("g", "t", time.Minute, 0))

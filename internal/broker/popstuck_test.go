@@ -30,7 +30,7 @@ func startPopping(t *testing.T, retries int32, n int) (*peer, *movedClock) {
 	p := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir()), Clock: clock.now}))
 	group := protocol.NewSubscriptionGroupConfig("g")
 	group.RetryMaxTimes = retries
-	require.NoError(t, p.b.Groups.Put(group))
+	require.NoError(t, p.b.meta.Groups.Put(group))
 	for i := range n {
 		p.send("t", 0, fmt.Sprint(i))
 	}
@@ -51,7 +51,7 @@ func (p *peer) popOrdered(n int) []popped {
 
 func (p *peer) deadLetters() []string {
 	p.dispatched()
-	if p.b.Topics.Get("%DLQ%g") == nil {
+	if p.b.meta.Topics.Get("%DLQ%g") == nil {
 		return nil
 	}
 	return p.pull("x", "%DLQ%g", 0, 0, "*", 0).bodies()

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"rmq/internal/base/run"
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/wire/remoting"
 )
@@ -36,7 +37,7 @@ func portError(err error) error {
 }
 
 // listen starts the remoting server on the main port and on the fast port.
-func (b *Broker) listen(ctx context.Context, c *Config) (err error) {
+func (b *Broker) listen(ctx context.Context, c *conf.Config) (err error) {
 	b.mux.Server, err = remoting.NewServer(context.WithoutCancel(ctx), remoting.ServerOptions{
 		Name:          "remoting",
 		Handler:       b,

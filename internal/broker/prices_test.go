@@ -61,7 +61,7 @@ func TestPrices(t *testing.T) {
 		for i := range n {
 			all = append(all, protocol.NewTopicConfig(fmt.Sprint(prefix, i), queues))
 		}
-		require.NoError(t, b.Topics.Put(t.Context(), all...))
+		require.NoError(t, b.meta.Topics.Put(t.Context(), all...))
 		for _, topic := range all {
 			for id := range int(queues) {
 				p.send(topic.TopicName, id, "m")
@@ -81,7 +81,7 @@ func TestPrices(t *testing.T) {
 		for i := range 4000 {
 			all = append(all, protocol.NewSubscriptionGroupConfig(fmt.Sprint("billing-of-a-shop-", i)))
 		}
-		require.NoError(t, b.Groups.Put(all...))
+		require.NoError(t, b.meta.Groups.Put(all...))
 	})
 	step("places", func() {
 		for i := range 16 * groups {

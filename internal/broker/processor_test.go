@@ -94,8 +94,8 @@ func TestHeartbeat(t *testing.T) {
 	var ids codec.GetConsumerListResponseBody
 	p.ask(request(codec.RequestGetConsumerListByGroup, "consumerGroup", "G"), &ids)
 	require.Equal(t, []string{"p"}, ids.ConsumerIDList)
-	require.NotNil(t, b.Topics.Get("%RETRY%G"))
-	require.NotNil(t, b.Groups.Get("G"))
+	require.NotNil(t, b.meta.Topics.Get("%RETRY%G"))
+	require.NotNil(t, b.meta.Groups.Get("G"))
 	q.beat("q", "G", "T")
 	p.ask(request(codec.RequestGetConsumerListByGroup, "consumerGroup", "G"), &ids)
 	require.Equal(t, []string{"p", "q"}, ids.ConsumerIDList)
@@ -103,7 +103,7 @@ func TestHeartbeat(t *testing.T) {
 	p.ask(request(codec.RequestGetConsumerListByGroup, "consumerGroup", "G"), &ids)
 	require.Equal(t, []string{"p"}, ids.ConsumerIDList)
 	require.NoError(t, p.conn.Close())
-	require.Eventually(t, func() bool { return b.Consumers.Find("G") == nil && len(b.Producers.Groups()) == 0 }, eventually, tick)
+	require.Eventually(t, func() bool { return b.clients.Consumers.Find("G") == nil && len(b.clients.Producers.Groups()) == 0 }, eventually, tick)
 	require.Contains(t, q.refused(request(codec.RequestGetConsumerListByGroup, "consumerGroup", "G"), protocol.ResponseSystemError), "no consumer for this group")
 }
 

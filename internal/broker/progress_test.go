@@ -61,7 +61,7 @@ func TestProgressBeforeFirstCommit(t *testing.T) {
 			}
 			if c.gone {
 				p.ask(request(codec.RequestUnregisterClient, "clientID", "member-of-G", "consumerGroup", "G"), nil)
-				require.Nil(t, b.Consumers.Find("G"))
+				require.Nil(t, b.clients.Consumers.Find("G"))
 			}
 
 			var stats protocol.ConsumeStats
@@ -98,7 +98,7 @@ func TestProgressOfSomeQueues(t *testing.T) {
 	p.dispatched()
 	p.pull("tool", "T", 0, 0, "*", 0)
 	p.pull(names.ToolsGroup, "T", 0, 0, "*", 0)
-	require.EqualValues(t, 5, b.Stats.Transferred.Load(), "who looks with mqadmin consumes nothing")
+	require.EqualValues(t, 5, b.env.Stats.Transferred.Load(), "who looks with mqadmin consumes nothing")
 	require.NotRegexp(t, `rocketmq_consumer_lag_messages\{.*consumer_group="tool"`, scraped(b))
 	p.beatFrom("G", codec.ConsumeFromLastOffset, codec.Clustering)
 	p.ask(request(codec.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "1", "commitOffset", "4"), nil)

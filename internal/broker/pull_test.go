@@ -84,7 +84,7 @@ func TestPullChecks(t *testing.T) {
 	group := func(name string, change func(g *protocol.SubscriptionGroupConfig)) {
 		g := protocol.NewSubscriptionGroupConfig(name)
 		change(g)
-		require.NoError(t, b.Groups.Put(g))
+		require.NoError(t, b.meta.Groups.Put(g))
 	}
 	group("off", func(g *protocol.SubscriptionGroupConfig) { g.ConsumeEnable = false })
 	group("on", func(*protocol.SubscriptionGroupConfig) {})
@@ -92,14 +92,14 @@ func TestPullChecks(t *testing.T) {
 	group("broadcast", func(g *protocol.SubscriptionGroupConfig) { g.ConsumeBroadcastEnable = false })
 	topic := protocol.NewTopicConfig("writeOnly", 1)
 	topic.Perm = protocol.PermWrite
-	require.NoError(t, b.Topics.Put(t.Context(), topic))
+	require.NoError(t, b.meta.Topics.Put(t.Context(), topic))
 	conn := &brokertest.Conn{}
 	member := func(group, model, kind string, topics ...string) {
 		h := &clients.ConsumerHeartbeat{Group: group, Traits: clients.ConsumerTraits{MessageModel: model}}
 		for _, topic := range topics {
 			h.Subscriptions = append(h.Subscriptions, &protocol.SubscriptionData{Topic: topic, SubString: "x", SubVersion: 7, ExpressionType: kind, CodeSet: []int32{1}})
 		}
-		b.Consumers.Register(clients.ClientChannel{Conn: conn, ClientID: "c"}, h)
+		b.clients.Consumers.Register(clients.ClientChannel{Conn: conn, ClientID: "c"}, h)
 	}
 	member("on", codec.Clustering, protocol.ExpressionTag, "T")
 	member("broadcast", codec.Broadcasting, protocol.ExpressionTag, "T")
@@ -107,7 +107,7 @@ func TestPullChecks(t *testing.T) {
 	member("sql", codec.Clustering, "SQL92", "T")
 	group("forbidden", func(*protocol.SubscriptionGroupConfig) {})
 	member("forbidden", codec.Clustering, protocol.ExpressionTag)
-	require.NoError(t, b.Groups.SetForbidden("forbidden", "T", true))
+	require.NoError(t, b.meta.Groups.SetForbidden("forbidden", "T", true))
 	group("otherTopic", func(*protocol.SubscriptionGroupConfig) {})
 	member("otherTopic", codec.Clustering, protocol.ExpressionTag)
 
@@ -279,18 +279,18 @@ func TestCommitOnPull(t *testing.T) {
 	p.send("T", 0, "two")
 	p.dispatched()
 	g, topic := []byte("G"), []byte("T")
-	_, ok := b.Offsets.Query(g, topic, 0)
+	_, ok := b.clients.Offsets.Query(g, topic, 0)
 	require.False(t, ok)
 	req := with(pullRequest("G", "T", 0, 1, "*", 0), "commitOffset", "1")
 	p.call(with(req, "sysFlag", "5"))
-	offset, ok := b.Offsets.Query(g, topic, 0)
+	offset, ok := b.clients.Offsets.Query(g, topic, 0)
 	require.True(t, ok)
 	require.Equal(t, int64(1), offset)
-	offset, _ = b.Offsets.PullOffset(g, topic, 0)
+	offset, _ = b.clients.Offsets.PullOffset(g, topic, 0)
 	require.Equal(t, int64(2), offset)
 
 	// An offset that a tool has set is told once, and what clients commit meanwhile is dropped.
-	b.Offsets.Reset("G", "T", 0, 0)
+	b.clients.Offsets.Reset("G", "T", 0, 0)
 	got := parsePulled(t, p.call(with(pullRequest("G", "T", 0, 2, "*", time.Minute), "sysFlag", "7")))
 	require.Equal(t, protocol.ResponsePullOffsetMoved, got.code)
 	require.Zero(t, got.header.NextBeginOffset)
@@ -415,9 +415,9 @@ func TestSlowConsumer(t *testing.T) {
 	require.Len(t, p.pull("quick", "T", 0, 1, "*", 0).records, 1)
 	req := with(pullRequest("slow", "T", 0, 0, "*", 0), "maxMsgNums", "1")
 	require.Equal(t, protocol.ResponseSuccess, parsePulled(t, p.call(req)).code)
-	require.Eventually(t, func() bool { return !b.Groups.Get("slow").ConsumeEnable }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return !b.meta.Groups.Get("slow").ConsumeEnable }, eventually, time.Millisecond)
 	require.Equal(t, protocol.ResponseNoPermission, parsePulled(t, p.call(req)).code)
-	require.True(t, b.Groups.Get("quick").ConsumeEnable)
+	require.True(t, b.meta.Groups.Get("quick").ConsumeEnable)
 }
 
 // Proves that a property without a value counts as absent, for a pull that reads and for one that is held: consumers do not get it either.

@@ -131,7 +131,7 @@ func TestUserQuota(t *testing.T) {
 	root := connectAs(t, lead, "root", "r")
 	root.ask(withBody(request(codec.RequestAuthCreateUser, "username", "alice"),
 		codec.UserInfo{Password: "a", Attributes: "+quota.send.bytes=1KiB"}), nil)
-	require.Eventually(t, func() bool { return follow.Users.Table().Attributes("alice") != nil }, eventually, tick)
+	require.Eventually(t, func() bool { return follow.meta.Users.Table().Attributes("alice") != nil }, eventually, tick)
 	var alice codec.UserInfo
 	root.ask(request(codec.RequestAuthGetUser, "username", "alice"), &alice)
 	require.Equal(t, "+quota.send.bytes=1KiB", alice.Attributes)

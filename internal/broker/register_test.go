@@ -17,6 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/broker/core/env"
 	"rmq/internal/broker/core/register"
 	"rmq/internal/lab/labtest"
@@ -207,21 +208,23 @@ func TestOrderTablesDiffer(t *testing.T) {
 	for _, topic := range []string{"T", "V", "W"} {
 		p.ask(topicRequest(topic, "order", strconv.FormatBool(topic == "W")), nil)
 	}
-	ordered := func() bool { return b.Topics.Get("T").Order && b.Topics.Get("V").Order && b.Topics.Get("W").Order }
+	ordered := func() bool {
+		return b.meta.Topics.Get("T").Order && b.meta.Topics.Get("V").Order && b.meta.Topics.Get("W").Order
+	}
 	require.Eventually(t, ordered, eventually, time.Millisecond)
 	p.beat("c", "G", "W")
-	require.True(t, b.Topics.Get("%RETRY%G").Order)
+	require.True(t, b.meta.Topics.Get("%RETRY%G").Order)
 	for range 3 { // every answer is applied again
 		for table := range strings.SplitSeq(first.orders+" "+second.orders, " ") {
 			var kv codec.KVTable
 			require.NoError(t, codec.DecodeBody([]byte(table), &kv))
-			before := b.Topics.DataVersion()
+			before := b.meta.Topics.DataVersion()
 			b.meta.ApplyOrder(kv.Table)
 			p.beat("c", "G", "W")
-			require.Equal(t, before, b.Topics.DataVersion())
+			require.Equal(t, before, b.meta.Topics.DataVersion())
 		}
 	}
-	require.True(t, ordered() && b.Topics.Get("%RETRY%G").Order)
+	require.True(t, ordered() && b.meta.Topics.Get("%RETRY%G").Order)
 }
 
 // Proves that a broker whose topics do not fit into a frame is registered with all of them, after a restart too.
@@ -236,9 +239,9 @@ func TestRegisterManyTopics(t *testing.T) {
 	for i := range 60_000 {
 		all[name(i)] = protocol.NewTopicConfig(name(i), 4)
 	}
-	b.Topics.Mu.Lock()
-	b.Topics.PutAll(all)
-	b.Topics.Mu.Unlock()
+	b.meta.Topics.Mu.Lock()
+	b.meta.Topics.PutAll(all)
+	b.meta.Topics.Mu.Unlock()
 	b.register.Registrar.Reregister()
 	n.await(name(0))
 	n.await(name(59_999))
@@ -257,12 +260,12 @@ func TestRegisterNames(t *testing.T) {
 	defer func() { require.NoError(t, stopBroker(b)) }()
 	var mu sync.Mutex
 	answers := [][]string{nil, {"127.0.0.9", host}, {host}}
-	named := func() *Config {
+	named := func() *conf.Config {
 		c := *b.env.Conf()
 		c.NamesrvAddr = []string{"names.test:" + port}
 		return &c
 	}
-	r := &register.Registrar{Conf: named, Identity: b.register.Identity, Topics: b.Topics, Log: b.env.Log, Lookup: func(context.Context, string) ([]string, error) {
+	r := &register.Registrar{Conf: named, Identity: b.register.Identity, Topics: b.meta.Topics, Log: b.env.Log, Lookup: func(context.Context, string) ([]string, error) {
 		mu.Lock()
 		defer mu.Unlock()
 		a := answers[0]
@@ -288,11 +291,11 @@ func TestRegisterNames(t *testing.T) {
 // A name server is missing while its name has no address, so the broker is not ready.
 func TestUnresolvedNameServerIsMissing(t *testing.T) {
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir())})
-	conf := *b.env.Conf()
-	conf.NamesrvAddr = []string{"names.test:9876"}
+	keys := *b.env.Conf()
+	keys.NamesrvAddr = []string{"names.test:9876"}
 	unknown := errors.New("no such host")
 	r := &register.Registrar{
-		Conf:   func() *Config { return &conf },
+		Conf:   func() *conf.Config { return &keys },
 		Log:    b.env.Log,
 		Lookup: func(context.Context, string) ([]string, error) { return nil, unknown },
 	}
@@ -309,9 +312,9 @@ func TestUnresolvedNameServerIsMissing(t *testing.T) {
 func TestTopicCreatedAtStart(t *testing.T) {
 	n := startNamesrv(t, "")
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir())})
-	conf := *b.env.Conf()
-	conf.NamesrvAddr = []string{n.addr}
-	r := &register.Registrar{Conf: func() *Config { return &conf }, Identity: b.register.Identity, Topics: b.Topics, Log: b.env.Log}
+	keys := *b.env.Conf()
+	keys.NamesrvAddr = []string{n.addr}
+	r := &register.Registrar{Conf: func() *conf.Config { return &keys }, Identity: b.register.Identity, Topics: b.meta.Topics, Log: b.env.Log}
 	began := time.Now()
 	require.NoError(t, r.Start(t.Context()))
 	defer func() { require.NoError(t, r.Stop(context.Background())) }()
@@ -387,10 +390,10 @@ func TestForeignMemberLeavesRoutes(t *testing.T) {
 	t.Parallel()
 	ns := startNamesrv(t, "")
 	b := startBroker(t, Options{Settings: settings(t, t.TempDir())})
-	conf := *b.env.Conf()
-	conf.NamesrvAddr = []string{ns.addr}
+	keys := *b.env.Conf()
+	keys.NamesrvAddr = []string{ns.addr}
 	var foreign atomic.Bool
-	r := &register.Registrar{Conf: func() *Config { return &conf }, Identity: b.register.Identity, Topics: b.Topics, Log: b.env.Log}
+	r := &register.Registrar{Conf: func() *conf.Config { return &keys }, Identity: b.register.Identity, Topics: b.meta.Topics, Log: b.env.Log}
 	r.Foreign = foreign.Load
 	require.NoError(t, r.Start(t.Context()))
 	defer func() { require.NoError(t, r.Stop(t.Context())) }()

@@ -18,6 +18,7 @@ import (
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/broker/brokertest"
 	"rmq/internal/broker/core/clients"
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/wire/codec"
 	"rmq/internal/wire/remoting"
@@ -105,9 +106,9 @@ func TestRelayFails(t *testing.T) {
 	gone.Answer = func(context.Context, *codec.Command) (*codec.Command, error) {
 		return nil, errors.New("connection reset")
 	}
-	b.Consumers.Register(clients.ClientChannel{Conn: silent, ClientID: "silent", Version: codec.Version}, &clients.ConsumerHeartbeat{Group: "G"})
-	b.Consumers.Register(clients.ClientChannel{Conn: gone, ClientID: "gone", Version: codec.Version}, &clients.ConsumerHeartbeat{Group: "G"})
-	b.Consumers.Register(clients.ClientChannel{Conn: brokertest.NewConn(3), ClientID: "old", Version: 20}, &clients.ConsumerHeartbeat{Group: "G"})
+	b.clients.Consumers.Register(clients.ClientChannel{Conn: silent, ClientID: "silent", Version: codec.Version}, &clients.ConsumerHeartbeat{Group: "G"})
+	b.clients.Consumers.Register(clients.ClientChannel{Conn: gone, ClientID: "gone", Version: codec.Version}, &clients.ConsumerHeartbeat{Group: "G"})
+	b.clients.Consumers.Register(clients.ClientChannel{Conn: brokertest.NewConn(3), ClientID: "old", Version: 20}, &clients.ConsumerHeartbeat{Group: "G"})
 	for client, want := range map[string]struct {
 		code   protocol.ResponseCode
 		remark string
@@ -159,12 +160,12 @@ func TestResetByClients(t *testing.T) {
 		admin.send("T", 0, "x")
 	}
 	admin.dispatched()
-	b.Groups.Find("G")
+	b.meta.Groups.Find("G")
 	reset := func(timestamp, force string) *codec.Command {
 		return request(codec.RequestInvokeBrokerToResetOffset, "topic", "T", "group", "G", "timestamp", timestamp, "isForce", force)
 	}
 	require.Equal(t, "THe consumer group <G> not exist", admin.refused(reset("-1", "true"), protocol.ResponseSystemError))
-	b.Offsets.Commit([]byte("G"), []byte("T"), 0, 2)
+	b.clients.Offsets.Commit([]byte("G"), []byte("T"), 0, 2)
 	require.Contains(t, admin.refused(reset("-1", "true"), protocol.ResponseConsumerNotOnline), "Consumer not online, so can not reset offset, Group: G Topic: T")
 
 	java, cpp := &consumerSide{}, &consumerSide{}
@@ -214,21 +215,21 @@ func TestHeartbeatForms(t *testing.T) {
 		"cpp":  `{ "clientID" : "c@1", "consumerDataSet" : [ { "groupName" : "cpp", "consumeType" : 1, "messageModel" : 0, "consumeFromWhere" : 4, "subscriptionDataSet" : [ { "topic" : "T", "subString" : "a", "codeSet" : [ "97" ], "subVersion" : "17", "expressionType" : "TAG" } ], "unitMode" : "false" } ] }   `,
 	} {
 		p.ask(withBody(request(codec.RequestHeartBeat), body), nil)
-		s := p.b.Consumers.Subscription(group, "T")
+		s := p.b.clients.Consumers.Subscription(group, "T")
 		require.NotNil(t, s, group)
 		require.Equal(t, []int32{97}, s.CodeSet, group)
 	}
-	require.Equal(t, clients.ConsumerTraits{ConsumeType: codec.ConsumePassively, MessageModel: codec.Broadcasting, ConsumeFromWhere: codec.ConsumeFromFirstOffset}, p.b.Consumers.Find("cpp").Traits(),
+	require.Equal(t, clients.ConsumerTraits{ConsumeType: codec.ConsumePassively, MessageModel: codec.Broadcasting, ConsumeFromWhere: codec.ConsumeFromFirstOffset}, p.b.clients.Consumers.Find("cpp").Traits(),
 		"enums come as numbers")
-	require.True(t, p.b.Consumers.Find("cpp").Broadcast())
+	require.True(t, p.b.clients.Consumers.Find("cpp").Broadcast())
 	var cc protocol.ConsumerConnection
 	p.ask(request(codec.RequestGetConsumerConnectionList, "consumerGroup", "cpp"), &cc)
 	require.Equal(t, []string{codec.ConsumePassively, codec.Broadcasting}, []string{cc.ConsumeType, cc.MessageModel})
-	require.EqualValues(t, 2, p.b.Topics.Get("%RETRY%java").TopicSysFlag)
-	require.EqualValues(t, 0, p.b.Topics.Get("%RETRY%go").TopicSysFlag)
+	require.EqualValues(t, 2, p.b.meta.Topics.Get("%RETRY%java").TopicSysFlag)
+	require.EqualValues(t, 0, p.b.meta.Topics.Get("%RETRY%go").TopicSysFlag)
 	// The second version of heartbeats leaves subscriptions out, and they stay.
 	p.ask(withBody(request(codec.RequestHeartBeat), `{"clientID":"j@1","consumerDataSet":[{"groupName":"java","consumeType":"CONSUME_PASSIVELY","messageModel":"CLUSTERING"}],"withoutSub":true,"heartbeatFingerprint":5}`), nil)
-	require.NotNil(t, p.b.Consumers.Subscription("java", "T"))
+	require.NotNil(t, p.b.clients.Consumers.Subscription("java", "T"))
 	p.refused(withBody(request(codec.RequestHeartBeat), `{"clientID":`), protocol.ResponseSystemError)
 }
 
@@ -246,12 +247,12 @@ func TestNoGhosts(t *testing.T) {
 		require.NoError(t, p.conn.Close())
 	}
 	require.Eventually(t, func() bool {
-		return len(b.mux.Server.Conns(nil)) == 0 && b.Consumers.Find("G") == nil && len(b.Producers.Groups()) == 0
+		return len(b.mux.Server.Conns(nil)) == 0 && b.clients.Consumers.Find("G") == nil && len(b.clients.Producers.Groups()) == 0
 	}, eventually, tick)
 	p := connect(t, b)
 	p.beat("late", "G", "T")
 	require.Eventually(t, func() bool { // the server may take a connection later than it ended
-		return slices.Equal([]string{"late"}, b.Consumers.ClientIDs("G")) && len(b.mux.Server.Conns(nil)) == 1
+		return slices.Equal([]string{"late"}, b.clients.Consumers.ClientIDs("G")) && len(b.mux.Server.Conns(nil)) == 1
 	}, eventually, tick)
 }
 
@@ -260,9 +261,9 @@ func TestHeartbeatOrderedTopic(t *testing.T) {
 	p := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir())}))
 	p.ask(topicRequest("T", "order", "true"), nil)
 	p.beat("c", "G", "U")
-	require.False(t, p.b.Topics.Get("%RETRY%G").Order)
+	require.False(t, p.b.meta.Topics.Get("%RETRY%G").Order)
 	p.beat("c", "G", "U", "T")
-	require.True(t, p.b.Topics.Get("%RETRY%G").Order)
+	require.True(t, p.b.meta.Topics.Get("%RETRY%G").Order)
 }
 
 // Locks over the wire, and checks of subscriptions.
@@ -280,7 +281,7 @@ func TestLocksAndChecks(t *testing.T) {
 	require.Len(t, ok.LockOKMQSet, 2)
 	resp := p.ask(lock(codec.RequestLockBatchMQ, "b", 0, 1), nil)
 	require.Contains(t, string(resp.Body), `{"lockOKMQSet":[]}`)
-	require.True(t, p.b.Locks.HasUnexpired("G"))
+	require.True(t, p.b.clients.Locks.HasUnexpired("G"))
 	p.ask(lock(codec.RequestUnlockBatchMQ, "a", 0), nil)
 	p.ask(lock(codec.RequestLockBatchMQ, "b", 0, 1), &ok)
 	require.Len(t, ok.LockOKMQSet, 1)
@@ -310,9 +311,9 @@ func TestBrokerConfig(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "broker.conf")
 	require.NoError(t, os.WriteFile(file, []byte("# mine\nautoCreateTopicEnable=true\n"), 0o600))
-	var heard []*Config
+	var heard []*conf.Config
 	fsys := vfstest.NewFaulty(vfs.OS)
-	b := startBroker(t, Options{Settings: settings(t, filepath.Join(dir, "store")), ConfigFile: file, FS: fsys, Reconfigured: func(c *Config) { heard = append(heard, c) }})
+	b := startBroker(t, Options{Settings: settings(t, filepath.Join(dir, "store")), ConfigFile: file, FS: fsys, Reconfigured: func(c *conf.Config) { heard = append(heard, c) }})
 	p := connect(t, b)
 	get := func() (map[string]string, protocol.DataVersion) {
 		resp := p.ask(request(codec.RequestGetBrokerConfig), nil)
@@ -328,7 +329,7 @@ func TestBrokerConfig(t *testing.T) {
 	}
 	props, before := get()
 	require.Equal(t, []string{"broker-a", "true", "6", "8"}, []string{props["brokerName"], props["autoCreateTopicEnable"], props["brokerPermission"], props["defaultTopicQueueNums"]})
-	require.GreaterOrEqual(t, len(props), len(KeyNames())-5)
+	require.GreaterOrEqual(t, len(props), len(conf.KeyNames())-5)
 	require.Equal(t, []string{"0", "true", "false"}, []string{props["filterServerNums"], props["traceOn"], props["useTLS"]}, "exportConfigs of 4.9 fails without them")
 
 	update := func(text string) *codec.Command {
@@ -375,7 +376,7 @@ func TestBrokerConfig(t *testing.T) {
 	require.Equal(t, before.Counter+2, after.Counter)
 
 	// Another permission of the broker changes what is registered of every topic.
-	v := b.Topics.DataVersion().Counter
+	v := b.meta.Topics.DataVersion().Counter
 	p.ask(update("brokerPermission=4"), nil)
-	require.Equal(t, v+1, b.Topics.DataVersion().Counter)
+	require.Equal(t, v+1, b.meta.Topics.DataVersion().Counter)
 }

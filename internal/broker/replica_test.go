@@ -19,6 +19,7 @@ import (
 	"rmq/internal/base/run"
 	"rmq/internal/base/watermark"
 	"rmq/internal/broker/core/clients"
+	"rmq/internal/broker/core/msgstore"
 	"rmq/internal/broker/core/pull"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/tablelog"
@@ -87,8 +88,8 @@ func (h *hub) failSaves(err error) {
 }
 
 // open is for Options.Open.
-func (h *hub) open(id string) func(context.Context, engine.Options, replication.Events) (Store, error) {
-	return func(ctx context.Context, o engine.Options, events replication.Events) (Store, error) {
+func (h *hub) open(id string) func(context.Context, engine.Options, replication.Events) (msgstore.Backend, error) {
+	return func(ctx context.Context, o engine.Options, events replication.Events) (msgstore.Backend, error) {
 		f := &fifth{hub: h, id: id, events: events, acked: &watermark.Mark{}}
 		o.AckMarks = append(o.AckMarks, f.acked)
 		s, err := engine.Open(ctx, o)
@@ -330,14 +331,14 @@ func TestFifthModeLosesLeadership(t *testing.T) {
 		require.Equal(t, "127.0.0.1:4711", resp.GetString("leaderAddr"))
 		require.Equal(t, epoch, resp.GetString("leaderTerm"))
 	}
-	require.Nil(t, b.Topics.Get("unknown"))
+	require.Nil(t, b.meta.Topics.Get("unknown"))
 	got := p.pull("g", "T", 0, 0, "*", 0)
 	require.Equal(t, []string{"one"}, got.bodies())
 	// There is nothing more here: the client goes back to the leader.
 	require.Equal(t, protocol.ResponsePullRetryImmediately, p.pull("g", "T", 0, 1, "*", time.Minute).code)
 	require.EqualValues(t, 1, p.offset(codec.RequestGetMaxOffset, "topic", "T", "queueId", "0"))
-	b.Offsets.Commit([]byte("g"), []byte("T"), 0, 1)
-	require.Equal(t, []clients.LocalOffset{{Group: "g", Topic: "T", Offset: 1, At: b.Offsets.Locals()[0].At}}, b.Offsets.Locals())
+	b.clients.Offsets.Commit([]byte("g"), []byte("T"), 0, 1)
+	require.Equal(t, []clients.LocalOffset{{Group: "g", Topic: "T", Offset: 1, At: b.clients.Offsets.Locals()[0].At}}, b.clients.Offsets.Locals())
 }
 
 // Proves that a former leader holds the pulls of clients that still take it for the leader: they would ask again without a
@@ -433,12 +434,12 @@ func TestFifthModeReplicatesTables(t *testing.T) {
 	awaitRole(t, a, true)
 	p := connect(t, a)
 	p.require(p.call(topicRequest("T")), protocol.ResponseSuccess)
-	require.NoError(t, a.Groups.Put(protocol.NewSubscriptionGroupConfig("g")))
-	a.Offsets.Commit([]byte("g"), []byte("T"), 1, 42)
-	require.NoError(t, a.Offsets.Save())
+	require.NoError(t, a.meta.Groups.Put(protocol.NewSubscriptionGroupConfig("g")))
+	a.clients.Offsets.Commit([]byte("g"), []byte("T"), 1, 42)
+	require.NoError(t, a.clients.Offsets.Save())
 	require.Eventually(t, func() bool {
-		offset, _ := b.Offsets.Query([]byte("g"), []byte("T"), 1)
-		return b.Topics.Get("T") != nil && b.Groups.Get("g") != nil && offset == 42
+		offset, _ := b.clients.Offsets.Query([]byte("g"), []byte("T"), 1)
+		return b.meta.Topics.Get("T") != nil && b.meta.Groups.Get("g") != nil && offset == 42
 	}, eventually, time.Millisecond)
 
 	h.failSaves(&replication.NotLeaderError{Leader: "127.0.0.1:2", Epoch: 7})
@@ -462,14 +463,14 @@ func TestFifthModeReplicatesTables(t *testing.T) {
 	before := written()
 	awaitRole(t, a, false)
 	awaitRole(t, b, true)
-	require.Equal(t, b.lead.Role().Epoch, b.Topics.DataVersion().StateVersion)
-	require.Eventually(t, func() bool { return a.Topics.Get("U") == nil }, eventually, time.Millisecond, "it was refused")
+	require.Equal(t, b.lead.Role().Epoch, b.meta.Topics.DataVersion().StateVersion)
+	require.Eventually(t, func() bool { return a.meta.Topics.Get("U") == nil }, eventually, time.Millisecond, "it was refused")
 	require.NoError(t, b.saveTables())
 	require.Equal(t, before, written(), "what the log has is not written again")
 	p = connect(t, b)
 	p.require(p.call(request(codec.RequestDeleteTopicInBroker, "topic", "T")), protocol.ResponseSuccess)
 	require.Eventually(t, func() bool {
-		return a.Topics.Get("T") == nil && a.Topics.Get("U") == nil && len(a.Offsets.Offsets("g", "T")) == 0
+		return a.meta.Topics.Get("T") == nil && a.meta.Topics.Get("U") == nil && len(a.clients.Offsets.Offsets("g", "T")) == 0
 	}, eventually, time.Millisecond)
 }
 

@@ -123,7 +123,7 @@ func (s *replicaSet) settle() {
 			require.Empty(c, b.Ready(), "node %d", i)
 			require.NotContains(c, strings.Join(b.Notes(), " "), "formerNodeCredentials")
 			require.GreaterOrEqual(c, b.store.Dispatched(), end)
-			require.True(c, bytes.Equal(lead.Users.Encode(), b.Users.Encode()), "users of node %d", i)
+			require.True(c, bytes.Equal(lead.meta.Users.Encode(), b.meta.Users.Encode()), "users of node %d", i)
 		}
 	}, eventually, 5*time.Millisecond)
 }

@@ -40,7 +40,7 @@ func TestRetryToDeadLetters(t *testing.T) {
 	b, p := startSmall(t, "messageDelayLevel=1s 1s 1s 1s 1s")
 	g := protocol.NewSubscriptionGroupConfig("G")
 	g.RetryMaxTimes = 2
-	require.NoError(t, b.Groups.Put(g))
+	require.NoError(t, b.meta.Groups.Put(g))
 	first := p.send("T", 0, "bad", "TAGS", "A", "KEYS", "k").GetString("msgId")
 	r := p.await("T", 0, 0)
 	for n := range 2 {
@@ -62,8 +62,8 @@ func TestRetryToDeadLetters(t *testing.T) {
 	require.Equal(t, "T", string(r.Properties.Get("RETRY_TOPIC")))
 	require.Equal(t, first, string(r.Properties.Get("ORIGIN_MESSAGE_ID")))
 	require.Equal(t, "-1", string(r.Properties.Get("DELAY")))
-	require.EqualValues(t, 1, b.Topics.Get("%DLQ%G").WriteQueueNums)
-	counted := b.Stats.Group([]byte("G"), []byte("T"))
+	require.EqualValues(t, 1, b.meta.Topics.Get("%DLQ%G").WriteQueueNums)
+	counted := b.env.Stats.Group([]byte("G"), []byte("T"))
 	require.EqualValues(t, 3, counted.SendBack.Nums(), "two retries and the dead letter")
 	require.EqualValues(t, 1, counted.DLQ.Nums())
 }
@@ -78,17 +78,17 @@ func TestSendBack(t *testing.T) {
 	group := func(name string, queues, limit int32) {
 		g := protocol.NewSubscriptionGroupConfig(name)
 		g.RetryQueueNums, g.RetryMaxTimes = queues, limit
-		require.NoError(t, b.Groups.Put(g))
+		require.NoError(t, b.meta.Groups.Put(g))
 	}
 	group("none", 0, 16)
 	p.require(p.call(sendBackRequest(&r, "none", 0)), protocol.ResponseSuccess)
-	require.Nil(t, b.Topics.Get("%RETRY%none"))
+	require.Nil(t, b.meta.Topics.Get("%RETRY%none"))
 
 	group("G", 3, 16)
 	lost := r
 	lost.PhysicalOffset = 1 << 40
 	require.Contains(t, p.require(p.call(sendBackRequest(&lost, "G", 0)), protocol.ResponseSystemError), "1099511627776")
-	require.EqualValues(t, 3, b.Topics.Get("%RETRY%G").ReadQueueNums)
+	require.EqualValues(t, 3, b.meta.Topics.Get("%RETRY%G").ReadQueueNums)
 	p.require(p.call(sendBackRequest(&r, "G", -1)), protocol.ResponseSuccess) // below 0: dead at once
 	require.EqualValues(t, 1, p.awaitAs("TOOLS_CONSUMER", "%DLQ%G", 0, 0).ReconsumeTimes)
 	p.require(p.call(with(sendBackRequest(&r, "G", 0), "maxReconsumeTimes", "0")), protocol.ResponseSuccess) // by the client's own limit
@@ -106,7 +106,7 @@ func TestSendBack(t *testing.T) {
 	require.Equal(t, "-1", string(r.Properties.Get("DELAY")))
 	p.require(p.call(with(with(sendRequest("%RETRY%G", 0, "itself"), "j", "1"), "l", "0")), protocol.ResponseSuccess)
 	p.awaitAs("TOOLS_CONSUMER", "%DLQ%G", 0, 3)
-	b.Locks.TryLockBatch("G", []protocol.MessageQueue{{Topic: "T", BrokerName: "broker-a"}}, "client")
+	b.clients.Locks.TryLockBatch("G", []protocol.MessageQueue{{Topic: "T", BrokerName: "broker-a"}}, "client")
 	p.require(p.call(sendRequest("%RETRY%G", 0, "in order")), protocol.ResponseSuccess)
 	p.awaitAs("TOOLS_CONSUMER", "%DLQ%G", 0, 4)
 }
@@ -124,7 +124,7 @@ func TestDeadLettersOfSeveralRetryQueues(t *testing.T) {
 	b, p := startSmall(t)
 	g := protocol.NewSubscriptionGroupConfig("G")
 	g.RetryQueueNums = 4
-	require.NoError(t, b.Groups.Put(g))
+	require.NoError(t, b.meta.Groups.Put(g))
 	p.beat("c", "G", "T")
 	dead := func(queue int) *codec.Command { return with(sendRequest("%RETRY%G", queue, "poison"), "j", "99") }
 	for queue := range 4 {
@@ -132,9 +132,9 @@ func TestDeadLettersOfSeveralRetryQueues(t *testing.T) {
 		p.require(resp, protocol.ResponseSuccess)
 		require.Equal(t, "0", resp.GetString("queueId"))
 	}
-	closed := *b.Topics.Get("%DLQ%G")
+	closed := *b.meta.Topics.Get("%DLQ%G")
 	closed.WriteQueueNums = 0
-	require.NoError(t, b.Topics.Put(t.Context(), &closed))
+	require.NoError(t, b.meta.Topics.Put(t.Context(), &closed))
 	require.Contains(t, p.require(p.call(dead(1)), protocol.ResponseInvalidParameter), "%DLQ%G has no queue to write")
 	p.send("T", 0, "others go on")
 }

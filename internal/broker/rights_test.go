@@ -186,7 +186,7 @@ func TestSendsOfUsers(t *testing.T) {
 
 	root.putPolicies("shop", "-Topic:"+names.TopicAutoCreate)
 	shop.refused(sendRequest("A2", 0, "x"), noRight)
-	require.Nil(t, root.b.Topics.Get("A2"))
+	require.Nil(t, root.b.meta.Topics.Get("A2"))
 	shop.send("A1", 0, "x")
 }
 
@@ -270,7 +270,7 @@ func TestRetryWithoutRightAtFollower(t *testing.T) {
 		root.send("%RETRY%G", 0, "old", names.PropRetryTopic, "A")
 		s.settle()
 		p := connectAs(t, s.nodes[s.follower()], "app", "p")
-		until(t, "the follower has the topic", func() bool { return p.b.Topics.Get("%RETRY%G") != nil })
+		until(t, "the follower has the topic", func() bool { return p.b.meta.Topics.Get("%RETRY%G") != nil })
 		resp := p.call(pullRequest("G", "%RETRY%G", 0, 0, "*", time.Minute))
 		p.require(resp, protocol.ResponsePullRetryImmediately)
 		require.Equal(t, "0 0", resp.GetString("nextBeginOffset")+" "+resp.GetString("suggestWhichBrokerId"))

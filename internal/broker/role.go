@@ -169,9 +169,7 @@ func (b *Broker) resign() {
 // yield gives the lead to another node by calling handover. It first stops delivering and saves the progress of the
 // deliveries; otherwise the next leader would repeat them. If handover fails, the deliveries resume.
 func (b *Broker) yield(handover func() error) error {
-	select {
-	case <-b.env.Loaded:
-	default:
+	if !b.loaded() {
 		return handover() // a member can be elected during its start, before it has anything to save
 	}
 	term := b.lead.Term()

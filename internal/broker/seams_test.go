@@ -9,6 +9,7 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/broker/core/msgstore"
 	"rmq/remoting/protocol"
 	"rmq/replication"
 )
@@ -24,13 +25,13 @@ func TestQueuesOfTables(t *testing.T) {
 	}
 }
 
-// opaque is a wrapper that has the methods of [Store] and no others.
-type opaque struct{ Store }
+// opaque is a wrapper that has the methods of [msgstore.Backend] and no others.
+type opaque struct{ msgstore.Backend }
 
 // Proves that a wrapper of the store loses no ability, such as the flush that a confirmed change needs to survive a
 // power cut.
 func TestWrappedStore(t *testing.T) {
-	open := func(ctx context.Context, o engine.Options, events replication.Events) (Store, error) {
+	open := func(ctx context.Context, o engine.Options, events replication.Events) (msgstore.Backend, error) {
 		s, err := engine.Open(ctx, o)
 		if err != nil {
 			return nil, err
@@ -39,7 +40,7 @@ func TestWrappedStore(t *testing.T) {
 	}
 	for name, o := range map[string]Options{
 		"Open": {Open: open},
-		"Wrap": {Wrap: func(s Store) Store { return opaque{s} }},
+		"Wrap": {Wrap: func(s msgstore.Backend) msgstore.Backend { return opaque{s} }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o.FS = vfstest.NewHeap()

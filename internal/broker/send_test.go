@@ -63,7 +63,7 @@ func TestSendChecks(t *testing.T) {
 		require.Equal(t, "DefaultRegion", resp.GetString("MSG_REGION"), name)
 	}
 	p.require(p.call(with(sendRequest("new", 0, "x"), "c", "none")), protocol.ResponseTopicNotExist)
-	require.Nil(t, b.Topics.Get("new"))
+	require.Nil(t, b.meta.Topics.Get("new"))
 	resp := p.call(sendRequest("T", 0, "x", "K", strings.Repeat("v", message.MaxPropertiesBytes)))
 	require.Contains(t, p.require(resp, protocol.ResponseMessageIllegal), "properties")
 	req := sendRequest("T", 0, "x")
@@ -77,7 +77,7 @@ func TestSendChecks(t *testing.T) {
 	b = startBroker(t, Options{Settings: settings(t, t.TempDir(), "brokerPermission=4")})
 	ordered := protocol.NewTopicConfig("ordered", 1)
 	ordered.Order = true
-	require.NoError(t, b.Topics.Put(t.Context(), ordered))
+	require.NoError(t, b.meta.Topics.Put(t.Context(), ordered))
 	p = connect(t, b)
 	p.require(p.call(sendRequest("ordered", 9, "x")), protocol.ResponseNoPermission)
 	p.send("T", 0, "x")
@@ -134,7 +134,7 @@ func TestAutoCreate(t *testing.T) {
 	for range n {
 		require.NoError(t, <-done)
 	}
-	c := b.Topics.Get("new")
+	c := b.meta.Topics.Get("new")
 	require.EqualValues(t, 4, c.WriteQueueNums)
 	require.EqualValues(t, protocol.PermRead|protocol.PermWrite, c.Perm)
 	p.dispatched()
@@ -147,9 +147,9 @@ func TestAutoCreate(t *testing.T) {
 		}
 	}
 	p.require(p.call(with(sendRequest("few", 0, "x"), "d", "2")), protocol.ResponseSuccess)
-	require.EqualValues(t, 2, b.Topics.Get("few").WriteQueueNums)
+	require.EqualValues(t, 2, b.meta.Topics.Get("few").WriteQueueNums)
 	p.require(p.call(with(sendRequest("many", 0, "x"), "d", "64")), protocol.ResponseSuccess)
-	require.EqualValues(t, 8, b.Topics.Get("many").WriteQueueNums)
+	require.EqualValues(t, 8, b.meta.Topics.Get("many").WriteQueueNums)
 
 	p = connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir(), "autoCreateTopicEnable=false")}))
 	require.Contains(t, p.require(p.call(sendRequest("new", 0, "x")), protocol.ResponseTopicNotExist), "topic[new] not exist")
@@ -285,9 +285,9 @@ func TestRestart(t *testing.T) {
 
 	b = startBroker(t, Options{Settings: s})
 	p = connect(t, b)
-	require.EqualValues(t, 4, b.Topics.Get("T").WriteQueueNums)
-	require.NotNil(t, b.Groups.Get("G"))
-	offset, ok := b.Offsets.Query([]byte("G"), []byte("T"), 2)
+	require.EqualValues(t, 4, b.meta.Topics.Get("T").WriteQueueNums)
+	require.NotNil(t, b.meta.Groups.Get("G"))
+	offset, ok := b.clients.Offsets.Query([]byte("G"), []byte("T"), 2)
 	require.True(t, ok)
 	require.Equal(t, int64(1), offset)
 	got := p.pull("G", "T", 2, 0, "*", 0)

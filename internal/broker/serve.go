@@ -40,7 +40,7 @@ func (b *Broker) Serve(c *remoting.Conn, req *codec.Command) {
 		return
 	}
 	cs.User.From = cs.Source(conf)
-	no := b.Users.Guard.Check(&cs.User, &r.Right, req, r.Hot != nil)
+	no := b.meta.Users.Guard.Check(&cs.User, &r.Right, req, r.Hot != nil)
 	if no != nil && cs.User.Rules() != b.meta.OwnGuard().Rules() {
 		var why error
 		if no, why = b.checkSuspended(cs, r, req); why != nil {
@@ -88,10 +88,10 @@ func (b *Broker) checkSuspended(cs *rpc.Conn, r *rpc.Route, req *codec.Command) 
 	if (mends || slices.Contains(diagnoses, code)) && own.Check(&cs.User, &r.Right, req, false) == nil {
 		return nil, nil
 	}
-	if why := b.Users.Suspended(); why != nil {
+	if why := b.meta.Users.Suspended(); why != nil {
 		return nil, why
 	}
-	return b.Users.Guard.Check(&cs.User, &r.Right, req, r.Hot != nil), nil
+	return b.meta.Users.Guard.Check(&cs.User, &r.Right, req, r.Hot != nil), nil
 }
 
 // denies checks a request of tools or other nodes while authentication is off. It returns nil if the request may pass.

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/internal/base/config"
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/broker/core/reconfig"
 	"rmq/remoting/protocol"
 	"rmq/replication"
@@ -71,7 +72,7 @@ func TestGroupChangesTogether(t *testing.T) {
 	late = member() // it knows by itself
 	require.Equal(t, 36*time.Hour, late.env.Conf().FileReservedTime)
 	require.Equal(t, reconfig.OfGroup, late.env.Settings.Load().Origin("fileReservedTime"))
-	again, _, err := LoadConfig(LoadOptions{Flags: []config.Setting{{Key: "fileReservedTime", Value: "72"}, {Key: "storePathRootDir", Value: dir}}})
+	again, _, err := conf.LoadConfig(conf.LoadOptions{Flags: []config.Setting{{Key: "fileReservedTime", Value: "72"}, {Key: "storePathRootDir", Value: dir}}})
 	require.NoError(t, err)
 	require.Equal(t, 36*time.Hour, late.reconfig.WithShared(again).Get().FileReservedTime, "read again, it says what it said before the change")
 	require.NoError(t, stopBroker(late))

@@ -11,20 +11,21 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
+	"rmq/internal/broker/core/msgstore"
 	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
 )
 
 // heldAcks is a store that acknowledges nothing while hold is locked, like one whose slave has paused.
 type heldAcks struct {
-	Store
+	msgstore.Backend
 	hold *sync.RWMutex
 }
 
 func (s heldAcks) SubmitFront(ctx context.Context, as []*engine.Append) (int, error) {
 	if s.hold.TryRLock() {
 		defer s.hold.RUnlock()
-		return s.Store.SubmitFront(ctx, as)
+		return s.Backend.SubmitFront(ctx, as)
 	}
 	for _, a := range as {
 		go func() {
@@ -43,7 +44,7 @@ func TestFloodRejectsOnlyItself(t *testing.T) {
 			var hold sync.RWMutex
 			b := startBroker(t, Options{
 				Settings: settings(t, t.TempDir(), "sendThreadPoolQueueCapacity=40", "syncFlushTimeout=60000", "slaveTimeout=60000"),
-				Wrap:     func(s Store) Store { return heldAcks{s, &hold} },
+				Wrap:     func(s msgstore.Backend) msgstore.Backend { return heldAcks{s, &hold} },
 			})
 			shared := connect(t, b)
 			shared.send("T", 0, "first")

@@ -95,8 +95,8 @@ func TestStarts(t *testing.T) {
 			slave := startBroker(t, Options{FS: vfstest.NewHeap(), Settings: settings(t, "/store", allOld, "brokerRole=SLAVE", "brokerId=1",
 				"haMasterAddress="+b.env.Conf().Address("127.0.0.1", b.env.Conf().HAListenPort))})
 			until(t, "the slave has it all", func() bool {
-				topic := slave.Topics.Get("T")
-				return slave.store.Dispatched() >= b.store.Max() && slave.Offsets.Begun("G", "T") && topic != nil && topic.ReadQueueNums == 3
+				topic := slave.meta.Topics.Get("T")
+				return slave.store.Dispatched() >= b.store.Max() && slave.clients.Offsets.Begun("G", "T") && topic != nil && topic.ReadQueueNums == 3
 			})
 			check(connect(t, slave))
 
@@ -136,7 +136,7 @@ func TestStartsOfPops(t *testing.T) {
 func TestStartsWithOffsetsAlone(t *testing.T) {
 	b, p := startSmall(t, allOld)
 	p.fillQueues(0, 2)
-	b.Offsets.Commit([]byte("G"), []byte("T"), 0, 3)
+	b.clients.Offsets.Commit([]byte("G"), []byte("T"), 0, 3)
 	require.Zero(t, p.startIn(1))
 }
 

@@ -40,10 +40,10 @@ func (b *Broker) shutdown(ctx context.Context) error {
 
 	// After a failed load the tables are incomplete, and must not replace the files.
 	var loaded []feature.Feature
-	if b.managers != nil {
+	if b.loaded() {
 		loaded = b.features
 		// Freeze the saved list of consumers before closing their connections empties it.
-		errs = append(errs, b.Consumers.Keep())
+		errs = append(errs, b.clients.Consumers.Keep())
 	}
 	if b.serve != nil {
 		b.serve.Cancel()

@@ -30,5 +30,5 @@ func TestStopRefuses(t *testing.T) {
 	p.dispatched()
 	_, high, _ := b.store.QueueRange("T", 0)
 	require.EqualValues(t, 1, high)
-	require.Nil(t, b.Topics.Get("U"))
+	require.Nil(t, b.meta.Topics.Get("U"))
 }

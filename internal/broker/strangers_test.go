@@ -55,7 +55,7 @@ func TestStrangersChangeNothing(t *testing.T) {
 	for _, req := range changes {
 		require.Contains(t, far.refused(req, protocol.ResponseNoPermission), "anonymousAdminFrom=192.0.2.7")
 	}
-	require.NotNil(t, b.Topics.Get("T"))
+	require.NotNil(t, b.meta.Topics.Get("T"))
 	require.Equal(t, 6, b.env.Conf().BrokerPermission)
 	require.EqualValues(t, len(changes), b.denied.Load())
 
@@ -142,7 +142,7 @@ func TestSlaveIsNoAdmin(t *testing.T) {
 		master, _ = startFar(t, masterHost, slaveHost, more...)
 		slave, _ = startFarSlave(t, master, more...)
 		connectFrom(t, master, "127.0.0.1").send("T", 0, "x")
-		require.Eventually(t, func() bool { return slave.Topics.Get("T") != nil && slave.lead.Follows() }, eventually, time.Millisecond)
+		require.Eventually(t, func() bool { return slave.meta.Topics.Get("T") != nil && slave.lead.Follows() }, eventually, time.Millisecond)
 		return master, slave
 	}
 
@@ -150,14 +150,14 @@ func TestSlaveIsNoAdmin(t *testing.T) {
 	connectFrom(t, master, slaveHost).refused(deleteT(), protocol.ResponseNoPermission)
 	require.Contains(t, connectFrom(t, slave, "127.0.0.1").refused(deleteT(), protocol.ResponseNoPermission), "make the change there")
 	connectFrom(t, slave, "127.0.0.1").refused(createUser("mallory"), protocol.ResponseNoPermission)
-	require.NotNil(t, master.Topics.Get("T"))
+	require.NotNil(t, master.meta.Topics.Get("T"))
 
 	fromMaster := connectFrom(t, slave, masterHost)
 	connectFrom(t, master, "127.0.0.1").ask(createUser("admin"), nil)
-	require.Eventually(t, func() bool { return slave.Users.Table().Len() == 1 }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return slave.meta.Users.Table().Len() == 1 }, eventually, time.Millisecond)
 	fromMaster.ask(createUser("admin"), nil)
 	fromMaster.refused(createUser("only-here"), protocol.ResponseNoPermission)
-	require.Equal(t, 1, master.Users.Table().Len())
+	require.Equal(t, 1, master.meta.Users.Table().Len())
 	promote := request(codec.RequestPromoteReplica, "acceptLoss", "true")
 	require.Contains(t, fromMaster.refused(promote, protocol.ResponseSystemError), "is running")
 	transfer := request(codec.RequestTransferLeader, "peer", "")

@@ -43,9 +43,9 @@ func TestSwitchOversKeepClients(t *testing.T) {
 	s := startReplicaSet(t, "pair", "slaveReadEnable=false")
 	old, next := s.nodes[0], s.nodes[1]
 	connect(t, old).send("T", 0, "first")
-	require.NoError(t, old.Groups.Put(protocol.NewSubscriptionGroupConfig("G")))
+	require.NoError(t, old.meta.Groups.Put(protocol.NewSubscriptionGroupConfig("G")))
 	queue := brokertest.QueuesOf(0)
-	require.Equal(t, queue, old.Locks.TryLockBatch("G", queue, "owner"))
+	require.Equal(t, queue, old.clients.Locks.TryLockBatch("G", queue, "owner"))
 
 	for offset := int64(1); offset <= 4; offset++ {
 		switchOver(t, old, next)
@@ -54,13 +54,13 @@ func TestSwitchOversKeepClients(t *testing.T) {
 		until(t, "the former master serves it", func() bool {
 			return late.pull("G", "T", 0, offset, "*", 0).code == protocol.ResponseSuccess
 		})
-		old.Offsets.Commit([]byte("G"), []byte("T"), 0, offset+1)
+		old.clients.Offsets.Commit([]byte("G"), []byte("T"), 0, offset+1)
 		old.clients.ReturnLastOffsets(t.Context())
 
-		until(t, "the master has the offset", func() bool { return next.Offsets.Offsets("G", "T")[0] == offset+1 })
+		until(t, "the master has the offset", func() bool { return next.clients.Offsets.Offsets("G", "T")[0] == offset+1 })
 		require.Equal(t, protocol.ResponsePullNotFound, connect(t, next).pull("G", "T", 0, offset+1, "*", 0).code)
-		require.Empty(t, next.Locks.TryLockBatch("G", queue, "rival"))
-		require.Equal(t, queue, old.Locks.TryLockBatch("G", queue, "owner"))
+		require.Empty(t, next.clients.Locks.TryLockBatch("G", queue, "rival"))
+		require.Equal(t, queue, old.clients.Locks.TryLockBatch("G", queue, "owner"))
 		old, next = next, old
 	}
 }
@@ -267,8 +267,8 @@ func TestSwitchOversKeepWork(t *testing.T) {
 func TestSuccessorHasAllMembers(t *testing.T) {
 	t.Parallel()
 	s := startReplicaSet(t, "pair")
-	require.NoError(t, s.nodes[0].Groups.Put(protocol.NewSubscriptionGroupConfig("G")))
-	until(t, "the slave has the group", func() bool { return s.nodes[1].Groups.Get("G") != nil })
+	require.NoError(t, s.nodes[0].meta.Groups.Put(protocol.NewSubscriptionGroupConfig("G")))
+	until(t, "the slave has the group", func() bool { return s.nodes[1].meta.Groups.Get("G") != nil })
 	join := func(b *Broker, id string) {
 		req := codec.NewRequest(codec.RequestHeartBeat)
 		req.Body = codec.EncodeBody(codec.HeartbeatData{ClientID: id, ConsumerDataSet: []codec.ConsumerData{{GroupName: "G"}}})
@@ -279,7 +279,7 @@ func TestSuccessorHasAllMembers(t *testing.T) {
 	join(s.nodes[1], "prompt")
 
 	switchOver(t, s.nodes[0], s.nodes[1])
-	require.ElementsMatch(t, []string{"late", "prompt"}, s.nodes[1].Consumers.ClientIDs("G"))
+	require.ElementsMatch(t, []string{"late", "prompt"}, s.nodes[1].clients.Consumers.ClientIDs("G"))
 	join(s.nodes[1], "late")
-	require.ElementsMatch(t, []string{"late", "prompt"}, s.nodes[1].Consumers.ClientIDs("G"))
+	require.ElementsMatch(t, []string{"late", "prompt"}, s.nodes[1].clients.Consumers.ClientIDs("G"))
 }

@@ -20,6 +20,7 @@ import (
 	"rmq/internal/broker/addon/receive"
 	"rmq/internal/broker/core/clients"
 	"rmq/internal/broker/core/metadata"
+	"rmq/internal/broker/core/msgstore"
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/reconfig"
 	"rmq/internal/broker/core/tablelog"
@@ -52,7 +53,7 @@ func writeText(t *testing.T, disk vfs.FS, file string, text []byte) {
 }
 
 func committed(b *Broker) int64 {
-	at, _ := b.Offsets.Query([]byte("G"), []byte("T"), 0)
+	at, _ := b.clients.Offsets.Query([]byte("G"), []byte("T"), 0)
 	return at
 }
 
@@ -69,7 +70,7 @@ func TestFilesGiveWayToTheLog(t *testing.T) {
 		p.send("T", 0, "a")
 	}
 	older := readText(t, sound, file)
-	b.Offsets.Commit([]byte("G"), []byte("T"), 0, 2)
+	b.clients.Offsets.Commit([]byte("G"), []byte("T"), 0, 2)
 	require.NoError(t, stopBroker(b))
 
 	change := func(file string, f func([]byte) []byte) func(*testing.T, *vfstest.Faulty) {
@@ -135,7 +136,7 @@ func TestFilesOutliveTruncatedLog(t *testing.T) {
 
 	b, p = lazyBroker(t, disk)
 	p.send("T", 0, "lost")
-	b.Offsets.Commit([]byte("G"), []byte("T"), 0, 2)
+	b.clients.Offsets.Commit([]byte("G"), []byte("T"), 0, 2)
 	for i := range 5 {
 		p.require(p.call(topicRequest("Later"+strconv.Itoa(i))), protocol.ResponseSuccess)
 	}
@@ -156,9 +157,9 @@ func TestFilesOutliveTruncatedLog(t *testing.T) {
 	p.require(p.call(topicRequest("Newest")), protocol.ResponseSuccess)
 	again, _ := lazyBroker(t, short.KillImage())
 	for _, b := range []*Broker{b, again} {
-		require.NotNil(t, b.Topics.Get("Later4"))
-		require.NotNil(t, b.Topics.Get("Newest"))
-		require.Nil(t, b.Topics.Get("Deleted"))
+		require.NotNil(t, b.meta.Topics.Get("Later4"))
+		require.NotNil(t, b.meta.Topics.Get("Newest"))
+		require.Nil(t, b.meta.Topics.Get("Deleted"))
 		require.EqualValues(t, 1, committed(b))
 	}
 }
@@ -201,7 +202,7 @@ func TestLoadBeforeDispatch(t *testing.T) {
 	p.require(p.call(topicRequest("Newer")), protocol.ResponseSuccess)
 	require.NoError(t, stopBroker(b))
 
-	open := func(ctx context.Context, o engine.Options, events replication.Events) (Store, error) {
+	open := func(ctx context.Context, o engine.Options, events replication.Events) (msgstore.Backend, error) {
 		s, err := engine.Open(ctx, o)
 		if err != nil {
 			return nil, err
@@ -215,7 +216,7 @@ func TestLoadBeforeDispatch(t *testing.T) {
 			writeText(t, disk, file+".bak", text)
 			var log complaints
 			b := startBroker(t, Options{FS: disk, Open: open, Logger: log.logger(), Settings: settings(t, "/store")})
-			require.NotNil(t, b.Topics.Get("Newer"))
+			require.NotNil(t, b.meta.Topics.Get("Newer"))
 			require.Zero(t, log.count("the log has lost"), log.String())
 		})
 	}
@@ -251,7 +252,7 @@ func (l *lossyLog) Read(r *engine.ReadResult, q *engine.ReadQuery) error {
 }
 
 func (l *lossyLog) options(t *testing.T, disk vfs.FS) Options {
-	open := func(ctx context.Context, o engine.Options, events replication.Events) (Store, error) {
+	open := func(ctx context.Context, o engine.Options, events replication.Events) (msgstore.Backend, error) {
 		s, err := engine.Open(ctx, o)
 		if err != nil {
 			return nil, err
@@ -340,7 +341,7 @@ func TestLostTableRecords(t *testing.T) {
 	} {
 		t.Run("lost "+c.name, func(t *testing.T) {
 			b := startBroker(t, c.log.options(t, disk.KillImage()))
-			require.NotNil(t, b.Topics.Get("Newest"))
+			require.NotNil(t, b.meta.Topics.Get("Newest"))
 			require.NoError(t, b.saveTables())
 			p := connect(t, b)
 			p.dispatched()

@@ -15,7 +15,7 @@ func manyOffsets(b *Broker, n int64) {
 	for g := range 10_000 {
 		group := fmt.Appendf(nil, "consumer-group-%d", g)
 		for q := range int32(8) {
-			b.Offsets.Commit(group, []byte("a-topic-of-orders"), q, n)
+			b.clients.Offsets.Commit(group, []byte("a-topic-of-orders"), q, n)
 		}
 	}
 }
@@ -24,13 +24,13 @@ func manyOffsets(b *Broker, n int64) {
 func BenchmarkSaveOffsets(b *testing.B) {
 	br := startBroker(b, Options{FS: vfstest.NewHeap(), Settings: settings(b, "/store", "flushDiskType=ASYNC_FLUSH")})
 	manyOffsets(br, 0)
-	require.NoError(b, br.Offsets.Save())
+	require.NoError(b, br.clients.Offsets.Save())
 	from := br.store.Stats().RecordBytes
 	for n := int64(1); b.Loop(); n++ {
 		b.StopTimer()
 		manyOffsets(br, n)
 		b.StartTimer()
-		require.NoError(b, br.Offsets.Saver.Save())
+		require.NoError(b, br.clients.Offsets.Saver.Save())
 	}
 	b.ReportMetric(float64(br.store.Stats().RecordBytes-from)/float64(b.N), "log-bytes/op")
 }
@@ -45,7 +45,7 @@ func BenchmarkStart(b *testing.B) {
 		for i := range topics {
 			all = append(all, protocol.NewTopicConfig(fmt.Sprint("topic-of-orders-", i), 8))
 		}
-		require.NoError(b, br.Topics.Put(b.Context(), all...))
+		require.NoError(b, br.meta.Topics.Put(b.Context(), all...))
 		require.NoError(b, br.saveTables())
 		killed := disk.KillImage()
 		require.NoError(b, stopBroker(br))
@@ -55,7 +55,7 @@ func BenchmarkStart(b *testing.B) {
 					o.FS = image.KillImage()
 					br := startBroker(b, o)
 					b.StopTimer()
-					require.GreaterOrEqual(b, br.Topics.Len(), topics)
+					require.GreaterOrEqual(b, br.meta.Topics.Len(), topics)
 					require.NoError(b, stopBroker(br))
 					b.StartTimer()
 				}

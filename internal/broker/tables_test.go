@@ -66,8 +66,8 @@ func beforeCut(t *testing.T, known bool) (*vfstest.Heap, *Broker) {
 		p.send("T", 0, "old"+strconv.Itoa(i))
 	}
 	if known {
-		b.Offsets.Commit([]byte("G"), []byte("T"), 0, 3)
-		require.NoError(t, b.Offsets.Save())
+		b.clients.Offsets.Commit([]byte("G"), []byte("T"), 0, 3)
+		require.NoError(t, b.clients.Offsets.Save())
 	}
 	flushLog(t, b)
 	for i := range 5 {
@@ -81,8 +81,8 @@ func beforeCut(t *testing.T, known bool) (*vfstest.Heap, *Broker) {
 func TestOffsetsAfterPowerCut(t *testing.T) {
 	for _, known := range []bool{false, true} {
 		disk, b := beforeCut(t, known)
-		b.Offsets.Commit([]byte("G"), []byte("T"), 0, 15)
-		require.NoError(t, b.Offsets.Save())
+		b.clients.Offsets.Commit([]byte("G"), []byte("T"), 0, 15)
+		require.NoError(t, b.clients.Offsets.Save())
 
 		b, p := cutBroker(t, disk, "T", 0, 10)
 		for i := range 5 {
@@ -92,17 +92,17 @@ func TestOffsetsAfterPowerCut(t *testing.T) {
 		// A member that was connected all the time goes on with what comes now, and does not put the group ahead of it.
 		// Nor does a slave that has served the lost messages, whether its offsets arrive before the member or after it.
 		fromSlave := []clients.LocalOffset{{Group: "G", Topic: "T", Offset: 13, At: b.env.Clock().UnixMilli() - 1}}
-		b.Offsets.Merge(fromSlave)
-		b.Offsets.Commit([]byte("G"), []byte("T"), 0, 13)
+		b.clients.Offsets.Merge(fromSlave)
+		b.clients.Offsets.Commit([]byte("G"), []byte("T"), 0, 13)
 		moved := p.pull("G", "T", 0, 13, "*", 0)
 		require.Equal(t, protocol.ResponsePullOffsetMoved, moved.code)
 		require.EqualValues(t, 10, moved.header.NextBeginOffset)
-		at, ok := b.Offsets.Query([]byte("G"), []byte("T"), 0)
+		at, ok := b.clients.Offsets.Query([]byte("G"), []byte("T"), 0)
 		require.True(t, ok)
 		require.LessOrEqual(t, at, int64(10))
 		got := p.pull("G", "T", 0, at, "*", 0).bodies()
 		require.Equal(t, []string{"new0", "new1", "new2", "new3", "new4"}, got[len(got)-5:], "the group goes on at %d", at)
-		require.Zero(t, b.Offsets.Merge(fromSlave))
+		require.Zero(t, b.clients.Offsets.Merge(fromSlave))
 	}
 }
 
@@ -161,11 +161,11 @@ func TestConfirmedChangesSurvivePowerCut(t *testing.T) {
 	disk := vfstest.NewHeap()
 	b, p := lazyBroker(t, disk)
 	p.require(p.call(topicRequest("T")), protocol.ResponseSuccess)
-	require.NoError(t, b.Groups.Put(protocol.NewSubscriptionGroupConfig("G")))
+	require.NoError(t, b.meta.Groups.Put(protocol.NewSubscriptionGroupConfig("G")))
 	for seed := range uint64(5) {
 		again, _ := lazyBroker(t, disk.CrashImage(seed))
-		require.NotNil(t, again.Topics.Get("T"), "seed %d", seed)
-		require.NotNil(t, again.Groups.Get("G"), "seed %d", seed)
+		require.NotNil(t, again.meta.Topics.Get("T"), "seed %d", seed)
+		require.NotNil(t, again.meta.Groups.Get("G"), "seed %d", seed)
 		require.NoError(t, stopBroker(again))
 	}
 }
@@ -182,7 +182,7 @@ func TestNewSlaveKnowsLocks(t *testing.T) {
 	require.NoError(t, stopBroker(master))
 	startBroker(t, o)
 	slave := startBroker(t, Options{Settings: settings(t, path.Join(dir, "s"), "brokerRole=SLAVE", "brokerId=1", "haMasterAddress=127.0.0.1:"+ha)})
-	require.Eventually(t, func() bool { return slave.Locks.HasUnexpired("G") }, eventually, 5*time.Millisecond)
+	require.Eventually(t, func() bool { return slave.clients.Locks.HasUnexpired("G") }, eventually, 5*time.Millisecond)
 }
 
 // Proves that what another broker has written into the files of a store counts, as after a time with Apache's, and that the next start finds
@@ -192,7 +192,7 @@ func TestFilesOfAnotherBroker(t *testing.T) {
 	b, p := lazyBroker(t, disk)
 	p.require(p.call(topicRequest("T")), protocol.ResponseSuccess)
 	p.send("T", 0, "a")
-	b.Offsets.Commit([]byte("G"), []byte("T"), 0, 1)
+	b.clients.Offsets.Commit([]byte("G"), []byte("T"), 0, 1)
 	require.NoError(t, stopBroker(b))
 	edit := func(name, old, now string) {
 		file := "/store/config/" + name + ".json"
@@ -206,10 +206,10 @@ func TestFilesOfAnotherBroker(t *testing.T) {
 	edit(metadata.TopicsName, `"T":{`, `"U":{"topicName":"U","perm":6,"readQueueNums":3,"writeQueueNums":3},"T":{`)
 	for range 2 {
 		b, _ = lazyBroker(t, disk)
-		at, ok := b.Offsets.Query([]byte("G"), []byte("T"), 0)
+		at, ok := b.clients.Offsets.Query([]byte("G"), []byte("T"), 0)
 		require.True(t, ok)
 		require.Zero(t, at)
-		require.NotNil(t, b.Topics.Get("U"))
+		require.NotNil(t, b.meta.Topics.Get("U"))
 		require.NoError(t, stopBroker(b))
 		for _, name := range []string{clients.OffsetsName, metadata.TopicsName} { // the log alone
 			for _, end := range []string{"", ".bak"} {
@@ -233,9 +233,9 @@ func TestChangesOfEarlierRelease(t *testing.T) {
 	write("topics.json.changes", version+"\n"+`{"dataVersion":`+version+`,"topicConfigTable":{"new":{"topicName":"new","perm":6,"readQueueNums":2,"writeQueueNums":2}}}`+"\n"+
 		`{"dataVersion":`+version+`,"topicConfigTable":{"gone":null}}`+"\n"+`{"dataVer`)
 	b, _ := lazyBroker(t, disk)
-	require.NotNil(t, b.Topics.Get("old"))
-	require.Nil(t, b.Topics.Get("gone"))
-	require.EqualValues(t, 2, b.Topics.Get("new").ReadQueueNums)
+	require.NotNil(t, b.meta.Topics.Get("old"))
+	require.Nil(t, b.meta.Topics.Get("gone"))
+	require.EqualValues(t, 2, b.meta.Topics.Get("new").ReadQueueNums)
 	require.NoError(t, stopBroker(b))
 	_, err := disk.Stat("/store/config/topics.json.changes")
 	require.ErrorIs(t, err, os.ErrNotExist)
@@ -282,9 +282,9 @@ func TestLoadRows(t *testing.T) {
 		if i%2 == 0 {
 			c.Attributes = map[string]string{"message.type": "FIFO"}
 		}
-		require.NoError(t, b.Topics.Put(t.Context(), c))
+		require.NoError(t, b.meta.Topics.Put(t.Context(), c))
 	}
-	doc := b.Topics.Encode()
+	doc := b.meta.Topics.Encode()
 	load := func(doc []byte) (*metadata.TopicConfigManager, []byte) {
 		m := metadata.NewTopicConfigManager(&metadata.ManagerOptions{Clock: func() time.Time { return time.UnixMilli(1) }, StateVersion: func() int64 { return 0 }})
 		return m, m.LoadRows(doc)
@@ -292,7 +292,7 @@ func TestLoadRows(t *testing.T) {
 	m, rest := load(doc)
 	var f metadata.TopicsFile
 	require.NoError(t, codec.DecodeBody(rest, &f))
-	require.Equal(t, b.Topics.DataVersion(), f.DataVersion)
+	require.Equal(t, b.meta.Topics.DataVersion(), f.DataVersion)
 	require.Empty(t, f.TopicConfigTable)
 
 	slow, _ := load(nil)
@@ -300,7 +300,7 @@ func TestLoadRows(t *testing.T) {
 	slow.PutAll(f.TopicConfigTable)
 	require.Equal(t, slow.All(), m.All())
 	require.Equal(t, slow.Encode(), m.Encode())
-	require.Len(t, m.All(), b.Topics.Len())
+	require.Len(t, m.All(), b.meta.Topics.Len())
 	require.NotNil(t, m.Get("with.dot"))
 
 	line := `"order":{`
@@ -392,9 +392,9 @@ func TestPromotionRenewsTables(t *testing.T) {
 		},
 	})
 	connect(t, master).send("T", 0, "x")
-	master.Offsets.Commit([]byte("G"), []byte("T"), 0, 5)
+	master.clients.Offsets.Commit([]byte("G"), []byte("T"), 0, 5)
 	require.NoError(t, master.saveTables())
-	require.Eventually(t, func() bool { return slave.Offsets.Offsets("G", "T") != nil }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return slave.clients.Offsets.Offsets("G", "T") != nil }, eventually, time.Millisecond)
 
 	cutOff.Store(true)
 	report, err := slave.store.Backend.(control.Promoter).Promote(t.Context(), true)

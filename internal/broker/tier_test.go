@@ -20,6 +20,8 @@ import (
 	"rmq/internal/base/run"
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/broker/addon/tiering/tier"
+	"rmq/internal/broker/core/conf"
+	"rmq/internal/broker/ops/restore"
 	"rmq/internal/disk/objectstore/s3test"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/server/health"
@@ -36,7 +38,7 @@ var smallDisk = []string{
 }
 
 // tiered returns the settings of such a broker.
-func tiered(t *testing.T, s3 *s3test.Server, dir string, more ...string) *Settings {
+func tiered(t *testing.T, s3 *s3test.Server, dir string, more ...string) *conf.Settings {
 	t.Helper()
 	return settings(t, dir, slices.Concat(smallDisk, s3.Keys(), more)...)
 }
@@ -122,7 +124,7 @@ func TestTierReads(t *testing.T) {
 	p.ask(topicRequest("T", "attributes", "+reserve.time=8760"), nil)
 	bodies := p.sendNumbered("T", 100)
 	old := p.pull("tool", "T", 0, 40, "*", 0).records[0]
-	b.Offsets.Commit([]byte("G"), []byte("T"), 0, 40)
+	b.clients.Offsets.Commit([]byte("G"), []byte("T"), 0, 40)
 	p.pull("G", "T", 0, 40, "*", 0)
 	p.evict()
 	require.True(t, b.store.Cold("T", 0, 99))
@@ -198,7 +200,7 @@ func TestTierHangs(t *testing.T) {
 	s3.Set(s3test.Hang)
 	b = startBroker(t, Options{Settings: tiered(t, s3, dir, "pullMessageThreadPoolNums=1")})
 	p = connect(t, b)
-	b.Offsets.Commit([]byte("G"), []byte("T"), 0, 0)
+	b.clients.Offsets.Commit([]byte("G"), []byte("T"), 0, 0)
 	cold := p.start(pullRequest("G", "T", 0, 0, "*", 0))
 	p.send("Hot", 0, "hot")
 	require.Equal(t, "hot", p.pop(popRequest("P", "Hot", time.Hour, 0, "initMode=0"))[0].body)
@@ -261,7 +263,7 @@ func TestTierSettings(t *testing.T) {
 	labtest.Long(t)
 	t.Parallel()
 	s3, dir := s3test.Start(t), t.TempDir()
-	startFails := func(s *Settings) string {
+	startFails := func(s *conf.Settings) string {
 		b, err := New(Options{Settings: s})
 		require.NoError(t, err)
 		err = b.Start(t.Context())
@@ -285,7 +287,7 @@ func TestTierSettings(t *testing.T) {
 		"objectStoreEndpoint=h\ntieredStoreFilePath=/b":                                        "use one of them",
 		"tieredStoreFilePath=/b\nobjectStorePrefix=../a":                                       "use a relative path",
 	} {
-		_, _, err := LoadConfig(LoadOptions{Text: []byte(text)})
+		_, _, err := conf.LoadConfig(conf.LoadOptions{Text: []byte(text)})
 		require.ErrorContains(t, err, want)
 		require.NotContains(t, err.Error(), s3test.SecretKey)
 	}
@@ -410,9 +412,9 @@ func TestRestoreKeepsRetention(t *testing.T) {
 		require.NoError(t, stopBroker(p.b))
 
 		dir := t.TempDir()
-		_, err := Restore(t.Context(), BucketOptions{Config: tiered(t, s3, dir).Get()})
+		_, err := restore.Run(t.Context(), restore.Options{Config: tiered(t, s3, dir).Get()})
 		require.ErrorContains(t, err, want)
-		_, err = Restore(t.Context(), BucketOptions{Config: tiered(t, s3, dir, "tieredStoreFileReservedTime=151").Get()})
+		_, err = restore.Run(t.Context(), restore.Options{Config: tiered(t, s3, dir, "tieredStoreFileReservedTime=151").Get()})
 		require.NoError(t, err)
 	}
 }
@@ -466,7 +468,7 @@ func nodesOf(t *testing.T, topology string) [][]string {
 }
 
 // startNodes runs brokers, and waits until the first leads all others.
-func startNodes(t *testing.T, all []*Settings) (nodes []*Broker) {
+func startNodes(t *testing.T, all []*conf.Settings) (nodes []*Broker) {
 	t.Helper()
 	for _, s := range all {
 		nodes = append(nodes, startBroker(t, Options{Settings: s}))
@@ -499,14 +501,14 @@ func TestRestore(t *testing.T) {
 			}
 			t.Parallel()
 			s3 := s3test.Start(t)
-			newDisks := func() (all []*Settings) {
+			newDisks := func() (all []*conf.Settings) {
 				for _, keys := range nodesOf(t, topology) {
 					all = append(all, tiered(t, s3, t.TempDir(), keys...))
 				}
 				return all
 			}
 			nodes := startNodes(t, newDisks())
-			restore := func() *peer {
+			restored := func() *peer {
 				s3.Set(s3test.Unavailable)
 				connect(t, nodes[0]).send("T", 0, "lost")
 				for _, b := range slices.Backward(nodes) {
@@ -514,9 +516,9 @@ func TestRestore(t *testing.T) {
 				}
 				s3.Set(s3test.None)
 				all := newDisks()
-				_, err := Restore(t.Context(), BucketOptions{Config: all[0].Get()})
+				_, err := restore.Run(t.Context(), restore.Options{Config: all[0].Get()})
 				require.NoError(t, err)
-				_, err = Restore(t.Context(), BucketOptions{Config: all[0].Get()})
+				_, err = restore.Run(t.Context(), restore.Options{Config: all[0].Get()})
 				require.ErrorIs(t, err, storetool.ErrExists)
 				// The other members of a raft group lack this file, and must move consumers back too.
 				require.NoError(t, os.Remove(path.Join(all[0].Get().MetaDir(), "consumerBounds.json")))
@@ -529,7 +531,7 @@ func TestRestore(t *testing.T) {
 			p.ask(withBody(request(codec.RequestAuthCreateUser, "username", "eve"), `{"password":"e"}`), nil)
 			bodies := p.sendNumbered("T", 50)
 			old := p.pull("G", "T", 0, 20, "*", 0).records[0]
-			p.b.Offsets.Commit([]byte("G"), []byte("T"), 0, 20)
+			p.b.clients.Offsets.Commit([]byte("G"), []byte("T"), 0, 20)
 			taken := p.pop(popRequest("P", "T", time.Hour, 0, "initMode=0", "maxMsgNums=2"))
 			require.Equal(t, protocol.ResponseSuccess, p.ack("P", "T", taken[0]))
 			p.send("Deleted", 0, "gone")
@@ -543,7 +545,7 @@ func TestRestore(t *testing.T) {
 			p.send("Timed", 0, "timed", "TIMER_DELAY_MS", "300")
 			awaitHead(t, p.b)
 
-			p = restore()
+			p = restored()
 			require.Equal(t, bodies, p.readAll("T", 0, "*"))
 			require.Equal(t, 8760*time.Hour, p.b.meta.Retention("T"))
 			require.Contains(t, string(p.ask(request(codec.RequestAuthListUser), nil).Body), "eve")
@@ -570,10 +572,10 @@ func TestRestore(t *testing.T) {
 			}
 			awaitHead(t, p.b)
 
-			p = restore()
+			p = restored()
 			require.Equal(t, bodies, p.readAll("T", 0, "*"))
 			require.Equal(t, "timed", p.readAll("Timed", 0, "*")[0])
-			report, err := VerifyBucket(t.Context(), BucketOptions{Config: p.b.Config()}, func(err error) { t.Error(err) })
+			report, err := restore.Verify(t.Context(), restore.Options{Config: p.b.Config()}, func(err error) { t.Error(err) })
 			require.NoError(t, err)
 			require.Greater(t, report.Read.Messages, int64(len(bodies)))
 			require.Zero(t, metric(t, p.b, "rmq_tier_twin"))
@@ -587,7 +589,7 @@ func TestTierNodeWithoutKeys(t *testing.T) {
 	labtest.Long(t)
 	t.Parallel()
 	s3, keys := s3test.Start(t), nodesOf(t, "pair")
-	nodes := startNodes(t, []*Settings{
+	nodes := startNodes(t, []*conf.Settings{
 		tiered(t, s3, t.TempDir(), keys[0]...), settings(t, t.TempDir(), slices.Concat(smallDisk, keys[1])...),
 	})
 	master, slave := connect(t, nodes[0]), connect(t, nodes[1])
@@ -615,7 +617,7 @@ func TestTierRepairsGroup(t *testing.T) {
 	labtest.Long(t)
 	t.Parallel()
 	s3 := s3test.Start(t)
-	var all []*Settings
+	var all []*conf.Settings
 	for _, keys := range nodesOf(t, "raft") {
 		all = append(all, tiered(t, s3, t.TempDir(), append(keys, "fileReservedSize=0")...))
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/disk/objectstore/s3test"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/replica/ha"
@@ -20,7 +21,7 @@ func TestTierGiveUp(t *testing.T) {
 	labtest.Long(t)
 	t.Parallel()
 	s3, keys := s3test.Start(t), nodesOf(t, "pair")
-	nodes := startNodes(t, []*Settings{tiered(t, s3, t.TempDir(), keys[0]...), tiered(t, s3, t.TempDir(), keys[1]...)})
+	nodes := startNodes(t, []*conf.Settings{tiered(t, s3, t.TempDir(), keys[0]...), tiered(t, s3, t.TempDir(), keys[1]...)})
 	master, slave := connect(t, nodes[0]), connect(t, nodes[1])
 	bucket := s3.Open(t)
 	remove := func(part string) (last string) {
@@ -63,7 +64,7 @@ func TestTierGiveUp(t *testing.T) {
 func TestPromotionComparesBucket(t *testing.T) {
 	t.Parallel()
 	s3, keys := s3test.Start(t), nodesOf(t, "pair")
-	all := []*Settings{tiered(t, s3, t.TempDir(), keys[0][1]), tiered(t, s3, t.TempDir(), keys[1]...)}
+	all := []*conf.Settings{tiered(t, s3, t.TempDir(), keys[0][1]), tiered(t, s3, t.TempDir(), keys[1]...)}
 	nodes := startNodes(t, all)
 	until(t, "the slave has a manifest", func() bool { return nodes[1].store.Options().Archive.Shared() > 0 })
 	require.NoError(t, stopBroker(nodes[1]))
@@ -82,7 +83,7 @@ func TestPromotionComparesBucket(t *testing.T) {
 func TestPromotionOfEmptiedSlave(t *testing.T) {
 	t.Parallel()
 	s3, keys, dir := s3test.Start(t), nodesOf(t, "pair"), t.TempDir()
-	nodes := startNodes(t, []*Settings{tiered(t, s3, t.TempDir(), keys[0][1]), tiered(t, s3, dir, keys[1]...)})
+	nodes := startNodes(t, []*conf.Settings{tiered(t, s3, t.TempDir(), keys[0][1]), tiered(t, s3, dir, keys[1]...)})
 	store := nodes[1].store.Local().(*ha.Service)
 	until(t, "the slave has a manifest", func() bool { return store.Options().Archive.Shared() > 0 })
 	require.NoError(t, stopBroker(nodes[0]))

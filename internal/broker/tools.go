@@ -8,7 +8,6 @@ import (
 	"rmq/internal/broker/core/metadata"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/broker/ops/convert"
-	"rmq/internal/broker/ops/restore"
 	"rmq/internal/wire/acl"
 	"rmq/internal/wire/codec"
 )
@@ -18,28 +17,8 @@ import (
 //
 // Records keep their queue offsets and store times. They get new positions, all beyond the end of the old log, so that
 // an old offset message id never finds another message. All metadata goes into the log, where every member finds it.
-func Convert(ctx context.Context, o ConvertOptions) (*Converted, error) {
+func Convert(ctx context.Context, o convert.ConvertOptions) (*convert.Converted, error) {
 	return convert.Run(ctx, o, blank().tables.Specs())
-}
-
-// BucketOptions name a broker's part of a bucket, and a head in it.
-type BucketOptions = restore.Options
-
-// BucketHead describes a head: the state of a broker that a bucket has as of one time.
-type BucketHead = restore.Summary
-
-// BucketReport is the result of [VerifyBucket].
-type BucketReport = restore.Verified
-
-// Restore makes the store of a single node, a master or the first member of a raft group from a head in its bucket. The
-// other nodes start empty. It only reads the bucket, and no messages: they stay there, with their offsets and ids.
-func Restore(ctx context.Context, o BucketOptions) (BucketHead, error) {
-	return restore.Run(ctx, o)
-}
-
-// VerifyBucket reads all objects that a head names, and calls fault for each that is missing or corrupt.
-func VerifyBucket(ctx context.Context, o BucketOptions, fault func(error)) (BucketReport, error) {
-	return restore.Verify(ctx, o, fault)
 }
 
 // VerifyFiles checks the files that a broker keeps in its store beside those of the engine: metadata, epochs, raft's

@@ -18,8 +18,8 @@ import (
 
 // holdTopics holds back what is written of the table of topics, as a slow disk does, until the function is called.
 func holdTopics(t *testing.T, b *Broker) (release func()) {
-	b.Topics.Saver.Mu.Lock()
-	release = sync.OnceFunc(b.Topics.Saver.Mu.Unlock)
+	b.meta.Topics.Saver.Mu.Lock()
+	release = sync.OnceFunc(b.meta.Topics.Saver.Mu.Unlock)
 	t.Cleanup(release)
 	return release
 }
@@ -54,7 +54,7 @@ func TestNewTopicsShareWrites(t *testing.T) {
 			waiting = len(cs.Parked)
 			return true
 		})
-		return b.Topics.Get("T0") != nil && waiting+b.Topics.Len() >= topics
+		return b.meta.Topics.Get("T0") != nil && waiting+b.meta.Topics.Len() >= topics
 	}, eventually, tick)
 	before := written()
 	release()
@@ -62,7 +62,7 @@ func TestNewTopicsShareWrites(t *testing.T) {
 	p.dispatched()
 	require.Positive(t, written()-before)
 	require.LessOrEqual(t, written()-before, int64(10))
-	require.NotNil(t, b.Topics.Get("T499"))
+	require.NotNil(t, b.meta.Topics.Get("T499"))
 }
 
 // Messages that wait for their topics take no more memory than messages may that wait to be stored.

@@ -53,7 +53,7 @@ func TestWokenPullCommitsNothing(t *testing.T) {
 	other.ask(request(codec.RequestUpdateConsumerOffset, "consumerGroup", "G", "topic", "T", "queueId", "0", "commitOffset", "0"), nil)
 	other.send("T", 0, "y")
 	require.Equal(t, []string{"y"}, (<-answer).bodies())
-	offset, ok := b.Offsets.Query([]byte("G"), []byte("T"), 0)
+	offset, ok := b.clients.Offsets.Query([]byte("G"), []byte("T"), 0)
 	require.True(t, ok)
 	require.Zero(t, offset, "offsets may go back, and a woken pull does not undo that")
 }

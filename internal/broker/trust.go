@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/netip"
 
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/wire/acl"
 	"rmq/internal/wire/codec"
@@ -29,7 +30,7 @@ func (b *Broker) Admit(from netip.Addr) error {
 }
 
 // deniesAddress checks the address of a connection, and of the client that it forwards for.
-func (b *Broker) deniesAddress(cs *rpc.Conn, c *Config, req *codec.Command) *acl.Refusal {
+func (b *Broker) deniesAddress(cs *rpc.Conn, c *conf.Config, req *codec.Command) *acl.Refusal {
 	claimed := cs.ClaimedAddr()
 	judged := rpc.Judged{Conf: c, Peer: cs.Peer.Addr(), Claimed: claimed}
 	if cs.Admitted == judged {

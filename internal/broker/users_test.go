@@ -88,14 +88,14 @@ func TestUsersReachSlaves(t *testing.T) {
 
 	keys[3] = "haMasterAddress=127.0.0.1:" + strconv.Itoa(port+1)
 	replica := startBroker(t, Options{Settings: settings(t, path.Join(dir, "s"), append(keys, "brokerRole=SLAVE", "brokerId=1")...)})
-	same := func() bool { return string(replica.Users.Encode()) == string(master.Users.Encode()) }
+	same := func() bool { return string(replica.meta.Users.Encode()) == string(master.meta.Users.Encode()) }
 	require.Eventually(t, same, eventually, 5*time.Millisecond)
 	require.Eventually(t, func() bool { return replica.lead.Role().LeaderAddr != "" }, eventually, 5*time.Millisecond)
 	require.NoError(t, create(replica, "late").Err())
 	require.Eventually(t, same, eventually, 5*time.Millisecond)
-	require.Equal(t, 3, replica.Users.Table().Len())
-	require.Error(t, replica.Users.Adopt([]byte(`{"formatVersion":1,"users":[{}]}`)))
-	require.Equal(t, 3, replica.Users.Table().Len(), "a table that cannot be read changes nothing")
+	require.Equal(t, 3, replica.meta.Users.Table().Len())
+	require.Error(t, replica.meta.Users.Adopt([]byte(`{"formatVersion":1,"users":[{}]}`)))
+	require.Equal(t, 3, replica.meta.Users.Table().Len(), "a table that cannot be read changes nothing")
 }
 
 // Proves that a master whose clients need users copies nothing to a node that has not proven itself, though no credentials are configured: the
@@ -105,9 +105,9 @@ func TestUsersAreNotCopiedToStrangers(t *testing.T) {
 	master := startBroker(t, Options{Settings: settings(t, t.TempDir(), protected...), Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	stranger := startBroker(t, Options{Settings: settings(t, t.TempDir(), "brokerRole=SLAVE", "brokerId=1", "haMasterAddress=127.0.0.1:"+strconv.Itoa(master.env.Conf().HAListenPort))})
 	require.Eventually(t, func() bool {
-		return len(lines(&log, "does not prove that it belongs here")) > 0 || stranger.Users.Table().Len() > 0
+		return len(lines(&log, "does not prove that it belongs here")) > 0 || stranger.meta.Users.Table().Len() > 0
 	}, eventually, time.Millisecond)
-	require.Zero(t, stranger.Users.Table().Len())
+	require.Zero(t, stranger.meta.Users.Table().Len())
 }
 
 // protected has the keys of a broker that answers users only.
@@ -207,10 +207,10 @@ func TestFirstUserOfGroup(t *testing.T) {
 		return b
 	}
 	b := start()
-	require.NoError(t, b.Users.Change(func(t *acl.Table) (*acl.Table, error) { return t.DeleteUser("nobody") }))
+	require.NoError(t, b.meta.Users.Change(func(t *acl.Table) (*acl.Table, error) { return t.DeleteUser("nobody") }))
 	require.NoError(t, stopBroker(b))
 	b = start(append(protected, `innerClientAuthenticationCredentials={"accessKey":"node","secretKey":"n"}`)...)
-	require.True(t, b.Users.Table().HasSuper())
+	require.True(t, b.meta.Users.Table().HasSuper())
 	connectAs(t, b, "root", "r").ask(request(codec.RequestGetBrokerConfig), nil)
 	info, err := os.Stat(path.Join(dir, "raft-n0"))
 	require.NoError(t, err)
@@ -258,7 +258,7 @@ func TestTransactionsOfUsersInGroups(t *testing.T) {
 	root := connectAs(t, leader, "root", "r")
 	root.ask(withBody(request(codec.RequestAuthCreateUser, "username", "eve"), `{"password":"e"}`), nil)
 	root.ask(withBody(request(codec.RequestAuthCreateACL, "subject", "User:eve"), `{"policies":[{"entries":[{"resource":"Topic:T","actions":["Pub"],"decision":"Allow"}]}]}`), nil)
-	require.Eventually(t, func() bool { return len(follower.Users.Table().ListACLs("", "")) == 1 }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return len(follower.meta.Users.Table().ListACLs("", "")) == 1 }, eventually, time.Millisecond)
 	eve := connectAs(t, follower, "eve", "e")
 	// A new replica rejects all clients until it has compared its users and access settings with its leader's. That comes after the users.
 	until(t, "the follower admits clients", func() bool {

@@ -92,7 +92,7 @@ func TestLossesByRetentionAreReported(t *testing.T) {
 	p := connect(t, startBroker(t, Options{Logger: evidence.Counting(said.logger()), Settings: s}))
 	p.sendNumbered("T", 10)
 	p.send("T", 0, "delayed", "DELAY", "1")
-	p.b.Offsets.Commit([]byte("G"), []byte("T"), 0, 3)
+	p.b.clients.Offsets.Commit([]byte("G"), []byte("T"), 0, 3)
 	p.evict()
 
 	at := p.b.progress.ProgressOf("G", "T", 0)

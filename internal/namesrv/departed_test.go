@@ -36,14 +36,14 @@ func TestDeparted(t *testing.T) {
 	register(2, "master:3")
 	require.Empty(t, missed())
 
-	m.Unregister("a", "master:3")
+	m.unregister(brokerKey{"a", "master:3"}, false)
 	require.False(t, m.forget("b"))
 	require.True(t, m.forget("a"))
 	require.Empty(t, missed())
 
 	register(1, "stopped:1")
 	register(2, "killed:1")
-	m.Unregister("a", "stopped:1")
+	m.unregister(brokerKey{"a", "stopped:1"}, false)
 	m.OwnerClosed("killed:1")
 	m.unregister(brokerKey{"a", "slave:1"}, true)
 	require.Equal(t, []string{"killed:1"}, missed(), "the broker is retired")

@@ -125,7 +125,7 @@ func TestExternalAddressOutlastsItsBroker(t *testing.T) {
 	_, err := m.Register(&Registration{Name: "a", Addr: "inside", External: "outside", Topics: &protocol.TopicConfigWrapper{}})
 	require.NoError(t, err)
 	b := m.ClusterInfo().BrokerAddrTable["a"]
-	m.Unregister("a", "inside")
+	m.unregister(brokerKey{"a", "inside"}, false)
 	m.translate(&b, false)
 	require.Equal(t, "outside", b.BrokerAddrs[0])
 	m.Expire()

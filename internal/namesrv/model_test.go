@@ -102,7 +102,7 @@ func TestModel(t *testing.T) {
 			},
 			"unregister": func(t *rapid.T) {
 				name, addr := names.Draw(t, "name"), addrs.Draw(t, "addr")
-				s.m.Unregister(name, addr)
+				s.m.unregister(brokerKey{name, addr}, false)
 				md.remove(func(b modelBroker) bool { return b.name == name && b.addr == addr })
 			},
 			"close": func(t *rapid.T) {

@@ -368,11 +368,7 @@ func lowest(addrs map[int64]string) int64 {
 	return slices.Min(slices.Collect(maps.Keys(addrs)))
 }
 
-// Unregister removes a broker that is shutting down.
-func (m *RouteInfoManager) Unregister(name, addr string) {
-	m.unregister(brokerKey{name, addr}, false)
-}
-
+// unregister removes a broker that is shutting down.
 func (m *RouteInfoManager) unregister(key brokerKey, retired bool) {
 	m.mu.Lock()
 	defer m.unlock()

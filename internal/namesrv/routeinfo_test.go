@@ -109,7 +109,7 @@ func (s *script) run(t *testing.T, out *strings.Builder, cmd string, arg func(ke
 			fmt.Fprintln(out, "ok")
 		}
 	case "unregister":
-		m.Unregister(name, addr)
+		m.unregister(brokerKey{name, addr}, false)
 	case "close":
 		sayGone(m.OwnerClosed(arg("conn", "1")))
 	case "wait":
@@ -143,7 +143,7 @@ func (s *script) run(t *testing.T, out *strings.Builder, cmd string, arg func(ke
 	case "members":
 		fmt.Fprintf(out, "%s\n", codec.EncodeBody(m.MemberGroup(arg("cluster", "c"), name)))
 	case "lists":
-		system, at := m.SystemTopics()
+		system, at := m.systemTopics(false)
 		fmt.Fprintln(out, "all", m.Topics())
 		fmt.Fprintln(out, "of cluster c", m.TopicsOfCluster("c"))
 		fmt.Fprintln(out, "system", system, "more at", at)

@@ -140,13 +140,9 @@ func (m *RouteInfoManager) topicsWhere(is func(queueList) bool) []string {
 	return list
 }
 
-// SystemTopics lists the names of clusters and brokers, which are topics too. brokerAddr is the address of a broker
+// systemTopics lists the names of clusters and brokers, which are topics too. brokerAddr is the address of a broker
 // that can list the other system topics, or "" if there is none.
-func (m *RouteInfoManager) SystemTopics() (names []string, brokerAddr string) {
-	return m.systemTopics(false)
-}
-
-// systemTopics implements SystemTopics. With external, brokerAddr is the broker's external address.
+// With external, brokerAddr is the broker's external address.
 func (m *RouteInfoManager) systemTopics(external bool) (names []string, brokerAddr string) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()

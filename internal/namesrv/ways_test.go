@@ -90,15 +90,15 @@ func TestWays(t *testing.T) {
 		}
 		return out
 	}
-	m.Unregister("a", "a-1")
+	m.unregister(brokerKey{"a", "a-1"}, false)
 	require.Equal(t, []string{"a-2", "a-2", "a-3", "a-3"}, addrs())
-	m.Unregister("a", "a-0")
+	m.unregister(brokerKey{"a", "a-0"}, false)
 	require.Equal(t, []string{"a-2", "a-2", "a-3", "a-3"}, addrs())
-	m.Unregister("a", "a-3")
+	m.unregister(brokerKey{"a", "a-3"}, false)
 	require.Equal(t, []string{"a-2", "a-2", "a-2", "a-2"}, addrs())
 	registerNode(t, m, "a", 0, 2, true)
 	require.Equal(t, []string{"a-2", "a-2", "a-0", "a-0"}, addrs())
-	m.Unregister("a", "a-2")
+	m.unregister(brokerKey{"a", "a-2"}, false)
 	require.Equal(t, []string{"a-0", "a-0", "a-0", "a-0"}, addrs())
 
 	m.WipeWritePerm("a")

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"rmq/client"
-	"rmq/internal/broker"
+	"rmq/internal/broker/core/rpc"
 	"rmq/internal/lab/memnet"
 	"rmq/internal/lab/sim"
 	"rmq/internal/lab/virtual"
@@ -88,7 +88,7 @@ func (c *cluster) addBroker(mode string) *node {
 	}
 	machines, err := sim.New(forever, spec)
 	must(err)
-	count := broker.Interceptor{
+	count := rpc.Interceptor{
 		Name: "count sends",
 		Codes: func(code codec.RequestCode) bool {
 			return code == codec.RequestSendMessageV2 || code == codec.RequestSendBatchMessage
@@ -99,7 +99,7 @@ func (c *cluster) addBroker(mode string) *node {
 		},
 	}
 	for _, m := range machines.Nodes {
-		m.Options.Interceptors = []broker.Interceptor{count}
+		m.Options.Interceptors = []rpc.Interceptor{count}
 	}
 	must(machines.Launch(forever))
 	n := &node{Cluster: machines, c: c, name: spec.Name}

@@ -76,8 +76,8 @@ var featureChecks = map[string]func(t *testing.T, b *sampleBroker){
 		require.EqualValues(t, 1, end, "the other one was delivered once")
 	},
 	"users": func(t *testing.T, b *sampleBroker) {
-		require.Contains(t, string(b.Users.Table().Encode()), "12345678")
-		acl, _, err := b.Users.Table().ACL("User:shop")
+		require.Contains(t, string(b.Metadata().Users.Table().Encode()), "12345678")
+		acl, _, err := b.Metadata().Users.Table().ACL("User:shop")
 		require.NoError(t, err)
 		require.Contains(t, string(codec.EncodeBody(acl)), "Topic:Orders")
 	},
@@ -99,15 +99,15 @@ var featureChecks = map[string]func(t *testing.T, b *sampleBroker){
 		require.True(t, got[0].HasChecksum())
 	},
 	"quotas": func(t *testing.T, b *sampleBroker) {
-		topic := b.Topics.Get("Limited")
+		topic := b.Metadata().Topics.Get("Limited")
 		require.NotNil(t, topic)
 		require.Equal(t, quota.Amount{Messages: 100, Bytes: 1 << 20}, quota.TopicSend.Rates(topic.Attributes))
 
-		group := b.Groups.Get("Limited")
+		group := b.Metadata().Groups.Get("Limited")
 		require.NotNil(t, group)
 		require.Equal(t, quota.Amount{Messages: 200, Bytes: 2 << 20}, quota.GroupReceive.Rates(group.Attributes))
 
-		user := b.Users.Table().Attributes("Limited")
+		user := b.Metadata().Users.Table().Attributes("Limited")
 		require.Equal(t, quota.Amount{Messages: 300, Bytes: 3 << 20}, quota.UserSend.Rates(user))
 		require.Equal(t, quota.Amount{Messages: 400, Bytes: 4096}, quota.UserReceive.Rates(user))
 	},

@@ -10,7 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/broker"
+	"rmq/internal/broker/core/conf"
+	"rmq/internal/broker/ops/restore"
 	"rmq/internal/front/diagnose"
 	"rmq/internal/wire/codec"
 	"rmq/message"
@@ -78,7 +79,7 @@ func (b *sampleBroker) scrub() (st codec.ScrubStatus) {
 }
 
 // useBucket points the broker of a sample to its bucket, and returns the options for the tools.
-func (e *expected) useBucket(t *testing.T, dir string) broker.BucketOptions {
+func (e *expected) useBucket(t *testing.T, dir string) restore.Options {
 	t.Helper()
 	e.inBucket = true
 	keys := e.Nodes["broker"]
@@ -88,9 +89,9 @@ func (e *expected) useBucket(t *testing.T, dir string) broker.BucketOptions {
 	for key, value := range keys {
 		text = fmt.Appendf(text, "%s=%s\n", key, value)
 	}
-	settings, _, err := broker.LoadConfig(broker.LoadOptions{File: "broker.conf", Text: text})
+	settings, _, err := conf.LoadConfig(conf.LoadOptions{File: "broker.conf", Text: text})
 	require.NoError(t, err)
-	return broker.BucketOptions{Config: settings.Get()}
+	return restore.Options{Config: settings.Get()}
 }
 
 // checkBucket verifies the bucket of a sample, and reads the messages that only it has.
@@ -105,7 +106,7 @@ func (e *expected) checkBucket(t *testing.T, dir string) {
 		require.NotContains(t, []string{"Orders", "Payments"}, string(r.Topic), "a message is still on the disk")
 	}
 
-	verified, err := broker.VerifyBucket(t.Context(), e.useBucket(t, dir), func(fault error) { t.Error(fault) })
+	verified, err := restore.Verify(t.Context(), e.useBucket(t, dir), func(fault error) { t.Error(fault) })
 	require.NoError(t, err)
 	require.Greater(t, int(verified.Read.Messages), len(e.Messages))
 	e.checkBrokers(t, dir)
@@ -121,7 +122,7 @@ func TestReleasedBuckets(t *testing.T) {
 			t.Parallel()
 			dir, want := unpack(t, file)
 			require.NoError(t, os.RemoveAll(dir+"/broker"))
-			_, err := broker.Restore(t.Context(), want.useBucket(t, dir))
+			_, err := restore.Run(t.Context(), want.useBucket(t, dir))
 			require.NoError(t, err)
 			want.checkBrokers(t, dir)
 		})

@@ -13,7 +13,7 @@ import (
 
 	"rmq/internal/base/config"
 	"rmq/internal/base/vfs"
-	"rmq/internal/broker"
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/namesrv"
 	"rmq/internal/server/daemon/keyhelp"
@@ -37,10 +37,10 @@ func keyPrograms() []program {
 	return []program{
 		{
 			name:  "broker",
-			known: broker.KnownKeys(),
-			help:  keyhelp.Broker(broker.KnownKeys()),
+			known: conf.KnownKeys(),
+			help:  keyhelp.Broker(conf.KnownKeys()),
 			load: func(text string) (keyValues, error) {
-				s, _, err := broker.LoadConfig(broker.LoadOptions{
+				s, _, err := conf.LoadConfig(conf.LoadOptions{
 					Text:    []byte(noTLSFile + text),
 					Getenv:  env,
 					LocalIP: func() string { return "127.0.0.1" },

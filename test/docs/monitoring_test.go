@@ -15,9 +15,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
+	"rmq/internal/base/freeport"
 	"rmq/internal/base/version"
 	"rmq/internal/broker"
-	"rmq/internal/lab/cluster"
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/namesrv"
 )
 
@@ -59,11 +60,11 @@ func describe(t *testing.T, c prometheus.Collector) []metric {
 func serverMetrics(t *testing.T) (ofBroker, ofNamesrv []metric) {
 	t.Helper()
 	noEnv := func(string) string { return "" }
-	settings, _, err := broker.LoadConfig(broker.LoadOptions{Text: []byte("storePathRootDir=" + t.TempDir()), Getenv: noEnv, LocalIP: func() string { return "127.0.0.1" }})
+	settings, _, err := conf.LoadConfig(conf.LoadOptions{Text: []byte("storePathRootDir=" + t.TempDir()), Getenv: noEnv, LocalIP: func() string { return "127.0.0.1" }})
 	require.NoError(t, err)
 	b, err := broker.New(broker.Options{Settings: settings})
 	require.NoError(t, err)
-	port, err := cluster.FreePorts(t.Context(), 1)
+	port, err := freeport.Take(t.Context(), 1)
 	require.NoError(t, err)
 	dir := t.TempDir()
 	of, _, err := namesrv.LoadConfig(namesrv.LoadOptions{Getenv: noEnv, Text: []byte(

@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
-	"rmq/internal/broker"
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/namesrv"
 )
 
@@ -82,7 +82,7 @@ broker: {config: {mappedFileSizeCommitLog: 1073741824, regionId: 'a\b: {c}', aut
 					require.NoError(t, err, text)
 				case strings.HasSuffix(name, ".conf"):
 					text += "\ninnerClientAuthenticationCredentials={\"accessKey\":\"a\",\"secretKey\":\"b\"}"
-					s, notices, err := broker.LoadConfig(broker.LoadOptions{File: name, Text: []byte(text), Strict: true})
+					s, notices, err := conf.LoadConfig(conf.LoadOptions{File: name, Text: []byte(text), Strict: true})
 					require.NoError(t, err, text)
 					assert.Empty(t, notices)
 					c := s.Get()
@@ -118,7 +118,7 @@ func TestChartBucketKeys(t *testing.T) {
 			maps.Copy(files, o.Data)
 		}
 		text := files["shop-rmq-0.conf"] + "\ninnerClientAuthenticationCredentials={\"accessKey\":\"a\",\"secretKey\":\"b\"}"
-		s, _, err := broker.LoadConfig(broker.LoadOptions{Text: []byte(text), Strict: true})
+		s, _, err := conf.LoadConfig(conf.LoadOptions{Text: []byte(text), Strict: true})
 		require.NoError(t, err)
 		assert.Equal(t, "/etc/rmq/bucket-keys/"+file, s.Get().ObjectStoreTokenFile+s.Get().ObjectStoreCredentialsFile)
 	}

@@ -88,7 +88,7 @@ var scenarios = []*scenario{
 	{name: "waiting-keyless", mode: raft, keys: "fileReservedSize=1", prepare: (*world).stop, act: keylessLeader},
 
 	// Leaving records out of a copy.
-	{name: "convert", mode: single, prepare: waiting(deletedTopic), act: convert, pinned: `read:/store/consumequeue/T/.*,zeros,once`},
+	{name: "convert", mode: single, prepare: waiting(deletedTopic), act: convertStore, pinned: `read:/store/consumequeue/T/.*,zeros,once`},
 	{name: "repair-copy", mode: single, prepare: corruptRecord, act: repair(storetool.RepairOptions{To: "/repaired"})},
 	{
 		name: "repair-in-place", mode: single, prepare: corruptRecord, act: repair(storetool.RepairOptions{InPlace: true}),

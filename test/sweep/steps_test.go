@@ -16,6 +16,7 @@ import (
 	"rmq/engine/storetool"
 	"rmq/internal/base/vfs"
 	"rmq/internal/broker"
+	"rmq/internal/broker/ops/convert"
 	"rmq/internal/lab/virtual"
 	"rmq/internal/wire/codec"
 )
@@ -198,14 +199,14 @@ func (w *world) runTool(tool func(source storetool.Options) error) {
 	w.start()
 }
 
-func convert(w *world) {
+func convertStore(w *world) {
 	n := w.nodes[0]
 	n.Conf.Set(raft.Keys("a", 0, []string{n.Peer})...)
 	n.Store = "/converted"
 	member, err := n.Settings()
 	must(err)
 	w.runTool(func(source storetool.Options) error {
-		_, err := broker.Convert(context.Background(), broker.ConvertOptions{Source: source, Member: member.Get()})
+		_, err := broker.Convert(context.Background(), convert.ConvertOptions{Source: source, Member: member.Get()})
 		return err
 	})
 }

@@ -184,7 +184,7 @@ func pulling(c *cell, w wish) consumer {
 	return func(n int32) []delivery {
 		for _, b := range c.holders {
 			for _, topic := range []string{c.stored(w.topic), message.RetryPrefix + group} {
-				config := b.nodes[0].Topics.Get(topic)
+				config := b.nodes[0].Metadata().Topics.Get(topic)
 				for id := int32(0); config != nil && id < config.ReadQueueNums; id++ {
 					if got := c.pullQueue(w, b, offsetHeader{Group: group, Topic: topic, Queue: id}, n); len(got) > 0 {
 						return got

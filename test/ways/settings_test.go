@@ -97,7 +97,7 @@ func (c *cluster) stored(name string) string {
 // allHave reports whether every node that is to have a topic has it.
 func (c *cluster) allHave(topic string) bool {
 	return !slices.ContainsFunc(c.holders, func(b *named) bool {
-		return slices.ContainsFunc(b.nodes, func(n *broker.Broker) bool { return n.Topics.Get(topic) == nil })
+		return slices.ContainsFunc(b.nodes, func(n *broker.Broker) bool { return n.Metadata().Topics.Get(topic) == nil })
 	})
 }
 
@@ -206,8 +206,8 @@ func addUser(t *testing.T, leader, entry *broker.Broker) {
 		return table.PutACL(codec.ACLInfo{Subject: "User:" + app.AccessKey, Policies: []codec.PolicyInfo{policy}})
 	}
 	labtest.Eventually(t, patience, "the user is there", func() bool {
-		err := leader.Users.Change(add)
-		_, ok := entry.Users.Table().User(app.AccessKey)
+		err := leader.Metadata().Users.Change(add)
+		_, ok := entry.Metadata().Users.Table().User(app.AccessKey)
 		return err == nil && ok
 	})
 }

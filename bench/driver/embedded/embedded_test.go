@@ -16,6 +16,7 @@ import (
 	"rmq/internal/base/vfs"
 	"rmq/internal/bench/harness"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/measure/factor"
 	"rmq/internal/measure/results"
 )
 
@@ -50,8 +51,8 @@ func cellOf(flush, write string) results.Cell {
 func TestEmbeddedRun(t *testing.T) {
 	labtest.Long(t)
 	var cells []results.Cell
-	for _, flush := range harness.Flushes {
-		for _, write := range harness.Writes {
+	for _, flush := range factor.Flushes {
+		for _, write := range factor.Writes {
 			cells = append(cells, cellOf(flush, write))
 		}
 	}

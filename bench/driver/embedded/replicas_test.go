@@ -12,6 +12,7 @@ import (
 	"rmq/engine"
 	"rmq/internal/bench/harness"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/measure/factor"
 	"rmq/internal/measure/results"
 )
 
@@ -20,7 +21,7 @@ import (
 func TestReplicas(t *testing.T) {
 	labtest.Long(t)
 	var cells []results.Cell
-	for _, flush := range harness.Flushes {
+	for _, flush := range factor.Flushes {
 		for _, repl := range []string{"async", "sync", "raft"} {
 			c := cellOf(flush, "pwrite")
 			c.Repl, c.Rate = repl, "max"

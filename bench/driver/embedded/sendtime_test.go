@@ -8,6 +8,7 @@ import (
 
 	"rmq/internal/bench/harness"
 	"rmq/internal/lab/labtest"
+	"rmq/internal/measure/factor"
 	"rmq/internal/measure/results"
 )
 
@@ -15,7 +16,7 @@ import (
 func TestPartsOfEachMode(t *testing.T) {
 	labtest.Long(t)
 	var cells []results.Cell
-	for _, flush := range harness.Flushes {
+	for _, flush := range factor.Flushes {
 		for _, repl := range []string{"none", "async", "sync", "raft"} {
 			c := cellOf(flush, "pwrite")
 			c.Repl = repl

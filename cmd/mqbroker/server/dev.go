@@ -13,6 +13,7 @@ import (
 	"rmq/internal/base/host"
 	"rmq/internal/base/vfs"
 	"rmq/internal/broker"
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/front/proxy"
 	"rmq/internal/front/scratch"
 )
@@ -35,7 +36,7 @@ func (d *dev) prepare() (err error) {
 }
 
 // fs returns the file system of the store, nil for the real one. A store that the user has named is not temporary.
-func (d *dev) fs(c *broker.Config) vfs.FS {
+func (d *dev) fs(c *conf.Config) vfs.FS {
 	if d.on && c.StorePathRootDir == filepath.ToSlash(d.dir) {
 		return scratch.FS
 	}

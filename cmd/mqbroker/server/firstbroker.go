@@ -12,7 +12,7 @@ import (
 	"rmq/cmd/internal/process"
 	"rmq/internal/base/config"
 	"rmq/internal/base/vfs"
-	"rmq/internal/broker"
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/server/reach"
 )
 
@@ -36,7 +36,7 @@ var networkKeys = []string{
 var thisHostOnly = config.Setting{Key: reach.Key, Value: reach.Local, From: "a start without a file or an address"}
 
 // isFirstBroker reports whether thisHostOnly applies to settings.
-func isFirstBroker(f *process.Flags, m *mode, settings *broker.Settings) bool {
+func isFirstBroker(f *process.Flags, m *mode, settings *conf.Settings) bool {
 	c := settings.Get()
 	written := func(key string) bool { return settings.Origin(key) != config.Default }
 	if f.File != "" || c.Authentication || os.Getenv(inContainer) != "" || slices.ContainsFunc(networkKeys, written) {
@@ -61,7 +61,7 @@ func isRemote(addr string) bool {
 }
 
 // markFirstBroker writes the marker if thisHostOnly is in force. It comes before the log, or a crash would leave the store open.
-func markFirstBroker(settings *broker.Settings) error {
+func markFirstBroker(settings *conf.Settings) error {
 	if settings.Origin(reach.Key) != thisHostOnly.From {
 		return nil
 	}

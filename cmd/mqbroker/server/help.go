@@ -2,7 +2,7 @@ package server
 
 import (
 	"rmq/cmd/internal/process"
-	"rmq/internal/broker"
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/server/daemon/keyhelp"
 )
 
@@ -53,5 +53,5 @@ var proxyHelp = process.Help{
 var grpcPortFlag = process.CommonFlag{Name: "grpcServerPort", Usage: "`port` for gRPC clients"}
 
 func keyHelp() keyhelp.Reference {
-	return keyhelp.Broker(broker.KnownKeys())
+	return keyhelp.Broker(conf.KnownKeys())
 }

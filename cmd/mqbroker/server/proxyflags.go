@@ -17,6 +17,7 @@ import (
 	"rmq/cmd/internal/process"
 	"rmq/internal/base/config"
 	"rmq/internal/broker"
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/server/daemon"
 )
 
@@ -149,7 +150,7 @@ func (p *proxyFlags) take(name, key string, settings []config.Setting) []config.
 }
 
 // checkGuards returns an error if the file asks for protection that a broker with the configuration c lacks.
-func (p *proxyFlags) checkGuards(c *broker.Config) error {
+func (p *proxyFlags) checkGuards(c *conf.Config) error {
 	for _, key := range slices.Sorted(maps.Keys(p.keys)) {
 		if !daemon.Demands(&c.TLSConfig, c.Authentication, c.Authorization).Meets(key, p.keys[key]) {
 			return fmt.Errorf("%s=%s in %s would protect nothing, since the gRPC port follows the broker's file: there %s",
@@ -160,7 +161,7 @@ func (p *proxyFlags) checkGuards(c *broker.Config) error {
 }
 
 // notices has one for each key of the file that has no effect on a broker with the configuration c.
-func (p *proxyFlags) notices(c *broker.Config) (all []config.Notice) {
+func (p *proxyFlags) notices(c *conf.Config) (all []config.Notice) {
 	for _, key := range slices.Sorted(maps.Keys(p.keys)) {
 		value := p.keys[key]
 		why := "the gRPC port is part of the broker, and follows the broker's keys"
@@ -177,7 +178,7 @@ func (p *proxyFlags) notices(c *broker.Config) (all []config.Notice) {
 			why = "remoting clients connect to name servers and brokers"
 		case strings.HasPrefix(key, "tls"):
 			why = "the certificate counts only with tlsTestModeEnable=false; or set tls.server.certPath"
-		case slices.Contains(broker.KeyNames(), key):
+		case slices.Contains(conf.KeyNames(), key):
 			why = "set it in the broker's file"
 		}
 		all = append(all, config.Notice{

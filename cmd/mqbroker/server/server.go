@@ -24,6 +24,8 @@ import (
 	"rmq/internal/base/config"
 	"rmq/internal/base/memory"
 	"rmq/internal/broker"
+	"rmq/internal/broker/core/conf"
+	"rmq/internal/broker/core/reconfig"
 	"rmq/internal/front/companion"
 	"rmq/internal/front/proxy"
 	"rmq/internal/namesrv"
@@ -59,7 +61,7 @@ func realMain(args []string, stdout, stderr io.Writer) int {
 	d := &process.Daemon{
 		Name: "mqbroker",
 		Help: brokerHelp,
-		Keys: broker.KeyNames(),
+		Keys: conf.KeyNames(),
 		Load: func(f *process.Flags) (*process.Loaded, error) {
 			return load(f, m)
 		},
@@ -78,10 +80,10 @@ func realMain(args []string, stdout, stderr io.Writer) int {
 }
 
 // read builds the settings from the flags, the environment and the file.
-func read(f *process.Flags, m *mode) (*broker.Settings, []config.Notice, error) {
+func read(f *process.Flags, m *mode) (*conf.Settings, []config.Notice, error) {
 	px := &m.proxy
 	getenv, aboutHome := f.Getenv("store", "storePathRootDir")
-	o := broker.LoadOptions{
+	o := conf.LoadOptions{
 		File:   f.File,
 		Text:   f.Text,
 		Flags:  slices.Concat(px.over, f.Settings),
@@ -89,10 +91,10 @@ func read(f *process.Flags, m *mode) (*broker.Settings, []config.Notice, error) 
 		Strict: f.Strict,
 		Getenv: getenv,
 	}
-	settings, notices, err := broker.LoadConfig(o)
+	settings, notices, err := conf.LoadConfig(o)
 	if err == nil && isFirstBroker(f, m, settings) {
 		o.Env = append(o.Env, thisHostOnly)
-		settings, notices, err = broker.LoadConfig(o)
+		settings, notices, err = conf.LoadConfig(o)
 	}
 	if err == nil && m.withNamesrv && len(settings.Get().NamesrvAddr) == 0 {
 		o.Flags = append(slices.Clone(o.Flags), config.Setting{
@@ -100,7 +102,7 @@ func read(f *process.Flags, m *mode) (*broker.Settings, []config.Notice, error) 
 			Value: "127.0.0.1:9876",
 			From:  config.FromFlag("with-namesrv"),
 		})
-		settings, notices, err = broker.LoadConfig(o)
+		settings, notices, err = conf.LoadConfig(o)
 	}
 	if err != nil {
 		return nil, nil, err
@@ -117,7 +119,7 @@ func read(f *process.Flags, m *mode) (*broker.Settings, []config.Notice, error) 
 		})
 	}
 
-	settings, kept, err := broker.WithKeptChanges(settings)
+	settings, kept, err := reconfig.WithKeptChanges(settings)
 	if err == nil {
 		err = px.checkGuards(settings.Get())
 	}
@@ -183,7 +185,7 @@ func (e *diskFailure) Unwrap() error { return e.err }
 func (e *diskFailure) ExitCode() int { return 5 }
 
 // governMemory resolves the memory limit, and logs it.
-func governMemory(c *broker.Config, log *slog.Logger) int64 {
+func governMemory(c *conf.Config, log *slog.Logger) int64 {
 	s := memory.Govern(memory.Limit(c.MemoryLimit))
 	switch {
 	case s.Limit == 0:
@@ -200,7 +202,7 @@ func governMemory(c *broker.Config, log *slog.Logger) int64 {
 // stops those that are already running.
 func start(
 	ctx context.Context,
-	settings *broker.Settings,
+	settings *conf.Settings,
 	file string,
 	m *mode,
 	log *daemon.Log,
@@ -216,7 +218,7 @@ func start(
 
 	// The name server starts first, because the broker registers with it.
 	var ns *namesrv.NameServer
-	var current atomic.Pointer[broker.Config]
+	var current atomic.Pointer[conf.Config]
 	current.Store(c)
 	if m.withNamesrv {
 		var err error
@@ -237,7 +239,7 @@ func start(
 		Fatal: func(err error) {
 			failed <- &diskFailure{err}
 		},
-		Reconfigured: func(c *broker.Config) {
+		Reconfigured: func(c *conf.Config) {
 			log.SetLevel(c.LogLevel)
 			current.Store(c)
 		},
@@ -273,7 +275,7 @@ func start(
 		Host:    c.BindAddress,
 		Port:    c.ListenPort,
 		Boot:    boot(c),
-		Ports:   ports(c, grpc) + "\n" + c.Protection(c.TLSMode, b.Users.Table()),
+		Ports:   ports(c, grpc) + "\n" + c.Protection(c.TLSMode, b.Metadata().Users.Table()),
 		Metrics: b.Metrics(),
 		Admit:   b.Admit,
 		Alive:   b.Alive,
@@ -294,7 +296,7 @@ func start(
 		},
 	}
 	r.Broker = c.ClientAddr()
-	r.UsersRequired = func() bool { return b.Users.Guard.Rules() != nil }
+	r.UsersRequired = func() bool { return b.Metadata().Users.Guard.Rules() != nil }
 	if err := m.dev.started(ctx, r, b, grpc); err != nil {
 		return nil, nil, errors.Join(err, r.Shutdown(ctx))
 	}
@@ -326,7 +328,7 @@ func withDiskFailure(err error, failed <-chan error) error {
 }
 
 // boot returns the line that scripts wait for to see that the broker is up. Its wording is Apache's.
-func boot(c *broker.Config) string {
+func boot(c *conf.Config) string {
 	addr := net.JoinHostPort(c.BrokerIP1, strconv.Itoa(c.ListenPort))
 	text := fmt.Sprintf("The broker[%s, %s] boot success. serializeType=JSON", c.BrokerName, addr)
 	if len(c.NamesrvAddr) == 0 {
@@ -343,7 +345,7 @@ func boot(c *broker.Config) string {
 }
 
 // ports describes the ports of this broker and who can reach them.
-func ports(c *broker.Config, grpc *proxy.Server) string {
+func ports(c *conf.Config, grpc *proxy.Server) string {
 	clients := []int{c.ListenPort, c.FastPort()}
 	if grpc != nil {
 		clients = append(clients, c.GRPCPort)

@@ -210,7 +210,7 @@ func TestRetire(t *testing.T) {
 	m := q.Acquire(0)
 	require.NoError(t, m.WritevAt([][]byte{[]byte("x")}, 5))
 	gone := make(chan error, 1)
-	_, err := q.RetireFirst(func(err error) { gone <- err })
+	_, err := q.RetireFirstAt(q.Files()[0].Start(), func(err error) { gone <- err })
 	require.NoError(t, err)
 	require.Nil(t, q.Find(0))
 	start, _ := q.Min()
@@ -225,7 +225,7 @@ func TestRetire(t *testing.T) {
 	left, err := fs.ReadDir("/s/making")
 	require.NoError(t, err)
 	require.Empty(t, left)
-	_, err = q.RetireFirst(nil)
+	_, err = q.RetireFirstAt(q.Files()[0].Start(), nil)
 	require.Error(t, err, "the last file stays")
 }
 

@@ -21,7 +21,6 @@ type Options struct {
 	Making    string     // holds files while they are made or taken apart; same file system as Dir
 	FileBytes int64      // the size of each file
 	Writer    WriterFunc // nil: [Pwrite]
-	ReadOnly  bool
 	// Changing is called before the bytes [from, to) of m are overwritten or closed, and done afterwards. An owner that
 	// maps the files unmaps them here. It may be nil.
 	Changing func(m *MappedFile, from, to int64) (done func())
@@ -76,15 +75,12 @@ func Open(o Options) (*MappedFileQueue, error) {
 	}
 	q := &MappedFileQueue{o: o}
 	q.files.Store(&[]*MappedFile{})
-	if !o.ReadOnly {
-		if err := o.FS.MkdirAll(o.Dir, vfs.DirMode); err != nil {
-			return nil, err
-		}
+	if err := o.FS.MkdirAll(o.Dir, vfs.DirMode); err != nil {
+		return nil, err
 	}
 
 	entries, err := o.FS.ReadDir(o.Dir)
-	mayBeMissing := o.ReadOnly && errors.Is(err, fs.ErrNotExist)
-	if err != nil && !mayBeMissing {
+	if err != nil {
 		return nil, err
 	}
 	var starts []int64
@@ -107,10 +103,6 @@ func Open(o Options) (*MappedFileQueue, error) {
 		}
 		return nil, err
 	}
-	flag := os.O_RDWR
-	if o.ReadOnly {
-		flag = os.O_RDONLY
-	}
 
 	// A log with a hole or a short segment must not be used: Find computes a file's index from the offset.
 	for i, start := range starts {
@@ -120,8 +112,7 @@ func Open(o Options) (*MappedFileQueue, error) {
 			return fail(err)
 		}
 		// A crash while the last file was made can leave it empty.
-		emptyLast := st.Size() == 0 && i == len(starts)-1
-		if emptyLast && !o.ReadOnly {
+		if st.Size() == 0 && i == len(starts)-1 {
 			if err := o.FS.Remove(name); err != nil {
 				return fail(err)
 			}
@@ -141,7 +132,7 @@ func Open(o Options) (*MappedFileQueue, error) {
 				Next: start,
 			})
 		}
-		f, err := o.FS.OpenFile(name, flag, 0)
+		f, err := o.FS.OpenFile(name, os.O_RDWR, 0)
 		if err != nil {
 			return fail(err)
 		}
@@ -234,14 +225,9 @@ func (q *MappedFileQueue) Restart(base int64) error {
 	return q.RetireFrom(0)
 }
 
-// RetireFirst takes the oldest file out of the run. The file leaves the directory at once, and is deleted in steps when
+// RetireFirstAt takes the oldest file out of the run. The file leaves the directory at once, and is deleted in steps when
 // its last reader has released it. Then done, if not nil, runs with the outcome. The last file is never retired.
-func (q *MappedFileQueue) RetireFirst(done func(error)) (*MappedFile, error) {
-	start, _ := q.Min()
-	return q.RetireFirstAt(start, done)
-}
-
-// RetireFirstAt is like RetireFirst, but returns [ErrOther] unless the oldest file begins at start.
+// It returns [ErrOther] unless the oldest file begins at start.
 func (q *MappedFileQueue) RetireFirstAt(start int64, done func(error)) (*MappedFile, error) {
 	m, aside, err := q.takeFirst(start)
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// dropCache takes the files below dir out of the page cache. Pages that a process has mapped and touched stay.
-func dropCache(dir string) error {
+// DropCache takes the files below dir out of the page cache. Pages that a process has mapped and touched stay.
+func DropCache(dir string) error {
 	return filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		// Skip the lock file: closing a file releases this process's lock on it.
 		if err == nil && e.Type().IsRegular() && e.Name() != lockFile {

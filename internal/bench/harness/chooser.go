@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"strconv"
 	"strings"
+
+	"rmq/internal/measure/factor"
 )
 
 // chooser picks the topic and the queue of the next message. One per worker.
@@ -45,7 +47,7 @@ func newChooser(keys string, topics, queues int, seed uint64) (*chooser, error) 
 				return nil, fmt.Errorf("--keys=%s has no usable exponent: use zipf:0.99", keys)
 			}
 		}
-		if topics > 0 && topics <= MaxRunTopics {
+		if topics > 0 && topics <= factor.MaxTopics {
 			c.makeAlias(topics, s)
 		}
 		return c, nil

@@ -173,7 +173,7 @@ func (p *partRun) notes(r *results.Result, c Counters) {
 		add("%d messages were sent late: %d were in flight, which is the most", r.Counts.Delayed, r.Load.Outstanding)
 	}
 	if retain := p.wl.Cell.Bytes(results.FactorRetain); retain > c.LogBytes && p.ready == nil { // a share does not know the whole log
-		add("no steady state: the log reached %s, and retention begins at %s", results.FormatBytes(float64(c.LogBytes)), results.FormatSize(retain))
+		add("no steady state: the log reached %s, and retention begins at %s", results.FormatBytes(float64(c.LogBytes)), factor.FormatSize(retain))
 	}
 	if r.Counts.Unfinished > 0 && p.fault == nil {
 		add("%d messages had no response %v after the end and count at their age", r.Counts.Unfinished, p.wl.Grace)

@@ -273,7 +273,7 @@ func (p *partRun) fill(ctx context.Context, session Session) error {
 	}
 	if err == nil && p.wl.Cell.Extra[FactorCache] != "" {
 		// Other systems keep their files beside the part's directory, so drop the cache of its parent.
-		err = dropCache(filepath.Dir(p.dir))
+		err = DropCache(filepath.Dir(p.dir))
 	}
 	end("")
 	return err

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"rmq/internal/base/vfs"
+	"rmq/internal/measure/factor"
 	"rmq/internal/measure/results"
 )
 
@@ -92,7 +93,7 @@ func (p *Plan) checkFit(auto bool) error {
 		}
 
 		if w.MaxBytes > 0 && least > w.MaxBytes {
-			limit := "--max-bytes=" + results.FormatSize(w.MaxBytes)
+			limit := "--max-bytes=" + factor.FormatSize(w.MaxBytes)
 			if auto {
 				limit = "the " + size(w.MaxBytes) + " that --max-bytes=auto allows on this disk"
 			}

@@ -82,15 +82,15 @@ func (w *Workload) validateLoads(complain func(format string, args ...any)) {
 		complain("--connections=%d with --producers=%d: a connection needs a producer, use at most %d",
 			n, c.Producers, c.Producers)
 	}
-	if groups := Groups(c); groups > 1 && groups*c.Consumers > MaxConsumers {
+	if groups := Groups(c); groups > 1 && groups*c.Consumers > factor.MaxConsumers {
 		complain("--groups=%d times --consumers=%d is above %d connections: lower one of them",
-			groups, c.Consumers, MaxConsumers)
+			groups, c.Consumers, factor.MaxConsumers)
 	}
 	if size := c.Extra[FactorBacklog]; size != "" {
 		n, err := results.ParseSize(size)
 		if err != nil || n < int64(c.SizeBytes) {
 			complain("--backlog=%s is less than one message of %s: use a size such as 1GiB",
-				size, results.FormatSize(int64(c.SizeBytes)))
+				size, factor.FormatSize(int64(c.SizeBytes)))
 		}
 	}
 	for _, f := range []string{FactorGroups, FactorBacklog} {

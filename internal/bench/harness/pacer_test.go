@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/measure/factor"
 )
 
 // Shows that the uniform schedule neither drifts nor bunches, an hour in.
@@ -53,7 +55,7 @@ func TestPoissonGaps(t *testing.T) {
 }
 
 func BenchmarkPacer(b *testing.B) {
-	for _, arrival := range Arrivals {
+	for _, arrival := range factor.Arrivals {
 		b.Run("arrival="+arrival, func(b *testing.B) {
 			p := NewPacer(arrival, 1e6, 1)
 			b.ReportAllocs()

@@ -287,7 +287,7 @@ func (p *partRun) open(ctx context.Context, topics []string) (session Session, e
 
 // restart implements Config.Restart.
 func (p *partRun) restart(ctx context.Context, start func(ctx context.Context) error) error {
-	end := p.phase(PhaseRestart)
+	end := p.phase(results.PhaseRestart)
 	err := p.patiently(ctx, "come back after a kill", start)
 	end("")
 	p.phase(results.PhaseVerify) // goes on; only the progress needs this

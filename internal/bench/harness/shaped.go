@@ -76,9 +76,9 @@ func (w *Workload) validateShape(complain func(format string, args ...any)) {
 		what = "--replay"
 	}
 	switch {
-	case max(c.SizeBytes, o.MaxSize) > MaxSizeBytes || c.SizeBytes < ledger.HeaderBytes && !o.Sized():
+	case max(c.SizeBytes, o.MaxSize) > factor.MaxSizeBytes || c.SizeBytes < ledger.HeaderBytes && !o.Sized():
 		complain("--size=%s is out of range: use %dB (run id, sequence, due time, checksum) to %s",
-			c.Level("size"), ledger.HeaderBytes, results.FormatSize(MaxSizeBytes))
+			c.Level("size"), ledger.HeaderBytes, factor.FormatSize(factor.MaxSizeBytes))
 	case !o.Sized():
 	case c.Extra["path"] == PathLog || c.Extra[FactorPayload] != "":
 		complain("%s with --path=log or --payload: those repeat one body, leave them out", what)

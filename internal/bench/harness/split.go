@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"strconv"
 
-	"rmq/internal/measure/results"
+	"rmq/internal/measure/factor"
 )
 
 // Split divides a task among at most n machines. Each share has topics of its own and consumes them itself, so that no
@@ -42,7 +42,7 @@ func (t Task) Split(n int) []Task {
 			levels[FactorConnections] = strconv.Itoa(part(Connections(c)))
 		}
 		if backlog := c.Bytes(FactorBacklog); backlog > 0 {
-			levels[FactorBacklog] = results.FormatSize(max(backlog/int64(n), int64(c.SizeBytes)))
+			levels[FactorBacklog] = factor.FormatSize(max(backlog/int64(n), int64(c.SizeBytes)))
 		}
 		s.Workload.Cell = own.With(levels)
 		shares[i] = s

@@ -18,17 +18,6 @@ const FactorTopicKind = "topic_kind"
 // creates it on first use.
 const TopicsLite = "lite"
 
-// MaxRunTopics is the most topics of a cell.
-const MaxRunTopics = factor.MaxTopics
-
-// Phases that only some parts have, beside those of package results.
-const (
-	// PhaseFirstMessages sends one message to every topic.
-	PhaseFirstMessages = results.PhaseFirstMessages
-	// PhaseRestart lasts from the start of killed servers until they acknowledge a message.
-	PhaseRestart = results.PhaseRestart
-)
-
 // EventLiteIndex reports how long the index of lite topics needed to catch up after a load.
 const EventLiteIndex = "lite index"
 
@@ -105,7 +94,7 @@ func (p *partRun) firstMessages(ctx context.Context) error {
 		return nil
 	}
 
-	end := p.phase(PhaseFirstMessages)
+	end := p.phase(results.PhaseFirstMessages)
 	small := ledger.NewPayload(p.runID, ledger.HeaderBytes, 0, p.seed)
 	what := fmt.Sprintf("take a message for each of %d topics", c.Topics)
 	err := p.patiently(ctx, what, func(ctx context.Context) error {
@@ -155,7 +144,7 @@ func (p *partRun) warmQueues(ctx context.Context, session Session) error {
 	if !p.wl.everyQueue || p.life.sent() > 0 {
 		return nil
 	}
-	defer p.phase(PhaseFirstMessages)("")
+	defer p.phase(results.PhaseFirstMessages)("")
 	c := p.wl.Cell
 	small := ledger.NewPayload(p.runID, ledger.HeaderBytes, 0, p.seed)
 	n := len(p.workers)

@@ -114,6 +114,6 @@ func TestRestartIsAPhase(t *testing.T) {
 		for _, p := range out.Result.Phases {
 			took[p.Name] = p.EndS - p.StartS
 		}
-		require.InDelta(t, 7, took[PhaseRestart], 1e-6)
+		require.InDelta(t, 7, took[results.PhaseRestart], 1e-6)
 	})
 }

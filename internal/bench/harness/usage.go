@@ -29,9 +29,6 @@ func ReadUsage(dir string, target Counters) Usage {
 	return u
 }
 
-// DropCache takes the files below dir out of the page cache.
-func DropCache(dir string) error { return dropCache(dir) }
-
 // LoadUse returns what the machine that has measured r used, before r is merged.
 func LoadUse(name string, cpus int, r *results.Result) results.HostUse {
 	res := r.Resources

@@ -16,26 +16,14 @@ import (
 	"rmq/replication/modes"
 )
 
-// Levels of factors that are words.
-var (
-	Flushes  = factor.Flushes
-	Writes   = factor.Writes
-	Arrivals = factor.Arrivals
-	Repls    = modes.Names() // the built-in ones
-)
-
 // PathLog in Cell.Extra["path"] measures the log alone: batches that were encoded beforehand, and no queues or index.
 const PathLog = "log"
 
 // Defaults and limits of a workload.
 const (
 	DefaultQueues     = 8
-	MaxTopics         = 100_000 // of a failover, and of the engine unless it is selected by name; see MaxRunTopics
-	MaxQueues         = factor.MaxQueues
-	MaxConsumers      = factor.MaxConsumers
-	MaxSizeBytes      = factor.MaxSizeBytes
-	MaxOutstanding    = factor.MaxInFlight
-	DefaultOpenWindow = 4096 // messages in flight of an open loop, all producers together
+	MaxTopics         = 100_000 // of a failover, and of the engine unless it is selected by name; see factor.MaxTopics
+	DefaultOpenWindow = 4096    // messages in flight of an open loop, all producers together
 
 	recordOverhead = 91 + 2*64 // fixed part, topic, properties: for estimates
 	maxOpBytes     = 256 << 20 // of messages in flight, open loop: the window shrinks to it
@@ -93,9 +81,9 @@ func (w *Workload) Validate() error {
 		}
 	}
 	// A program may add levels to these.
-	oneOf("flush", c.Flush, Flushes)
-	oneOf("write", c.Write, Writes)
-	oneOf("arrival", c.Arrival, Arrivals)
+	oneOf("flush", c.Flush, factor.Flushes)
+	oneOf("write", c.Write, factor.Writes)
+	oneOf("arrival", c.Arrival, factor.Arrivals)
 	oneOf("repl", c.Repl, modes.Names())
 
 	// The rest is about combinations of factors.
@@ -113,11 +101,11 @@ func (w *Workload) Validate() error {
 	}
 
 	// Check the product only if both factors are in range: the others were reported above, and could overflow.
-	inRange := c.Producers > 0 && c.Producers <= MaxOutstanding &&
-		c.Window > 0 && c.Window <= MaxOutstanding
-	if inRange && c.Producers*c.Window > MaxOutstanding {
+	inRange := c.Producers > 0 && c.Producers <= factor.MaxInFlight &&
+		c.Window > 0 && c.Window <= factor.MaxInFlight
+	if inRange && c.Producers*c.Window > factor.MaxInFlight {
 		complain("--producers=%d times --window=%d is above %d messages in flight: lower one of them",
-			c.Producers, c.Window, MaxOutstanding)
+			c.Producers, c.Window, factor.MaxInFlight)
 	}
 
 	w.validateShape(complain)
@@ -153,14 +141,14 @@ func (w *Workload) Validate() error {
 	if held := inFlight * w.largestRecord(); errs == nil && held > maxClosedBytes && !recorded {
 		complain("--producers=%d times --window=%d holds %s of --size=%s in memory, above %s: lower one of them",
 			c.Producers, c.Window, results.FormatBytes(float64(held)),
-			c.Level("size"), results.FormatSize(maxClosedBytes))
+			c.Level("size"), factor.FormatSize(maxClosedBytes))
 	}
 	least := minRounds * inFlightBytes
 	tooFewBytes := w.MaxBytes > 0 && w.MaxBytes < least
 	if errs == nil && c.Stores() && tooFewBytes && !Steady(c) && !recorded {
 		leastMiB := (least + 1<<20 - 1) >> 20
 		complain("--max-bytes=%s ends before anything is measured: use %dMiB or more for %d messages of %s in flight",
-			results.FormatSize(w.MaxBytes), leastMiB, inFlight, results.FormatSize(int64(c.SizeBytes)))
+			factor.FormatSize(w.MaxBytes), leastMiB, inFlight, factor.FormatSize(int64(c.SizeBytes)))
 	}
 
 	if w.Warmup < 0 {

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/measure/factor"
 )
 
 // Shows that every rate a user may type is read, and anything else refused with what may be typed.
@@ -47,7 +49,7 @@ func TestValidate(t *testing.T) {
 	good.Cell.Producers, good.Cell.Window = 1000, 1000
 	require.ErrorContains(t, good.Validate(), "messages in flight")
 
-	good.Cell.Producers, good.Cell.Window, good.Cell.SizeBytes = 1000, 1, MaxSizeBytes
+	good.Cell.Producers, good.Cell.Window, good.Cell.SizeBytes = 1000, 1, factor.MaxSizeBytes
 	require.ErrorContains(t, good.Validate(), "--producers=1000 times --window=1 holds 3.91 GiB of --size=4MiB in memory, above 1GiB: lower one of them")
 
 	good.Cell = testCell()
@@ -60,6 +62,6 @@ func TestOutstandingIsBounded(t *testing.T) {
 	w := Workload{Cell: testCell()}
 	require.Equal(t, DefaultOpenWindow, w.outstanding("open"))
 	require.Equal(t, 8, w.outstanding("closed"))
-	w.Cell.SizeBytes = MaxSizeBytes
-	require.LessOrEqual(t, w.outstanding("open")*MaxSizeBytes, maxOpBytes)
+	w.Cell.SizeBytes = factor.MaxSizeBytes
+	require.LessOrEqual(t, w.outstanding("open")*factor.MaxSizeBytes, maxOpBytes)
 }

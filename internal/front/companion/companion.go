@@ -13,14 +13,14 @@ import (
 
 	"rmq/internal/base/config"
 	"rmq/internal/base/run"
-	"rmq/internal/broker"
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/namesrv"
 	"rmq/internal/server/reach"
 )
 
 // Start runs a name server on the port of the broker's first name server address. It completes o.
 // current returns the broker's configuration in force. getenv gives the environment; nil is that of the process.
-func Start(ctx context.Context, current func() *broker.Config, getenv func(string) string, o namesrv.Options) (*namesrv.NameServer, error) {
+func Start(ctx context.Context, current func() *conf.Config, getenv func(string) string, o namesrv.Options) (*namesrv.NameServer, error) {
 	c := current()
 	host, port, err := net.SplitHostPort(c.NamesrvAddr[0])
 	if err != nil {

@@ -93,7 +93,7 @@ func (s *Server) queueOf(ctx context.Context, c *client, r *route, topic, group 
 // lacks reports whether a broker confirms that it does not have a topic.
 func (s *Server) lacks(ctx context.Context, c *client, b *brokerQueues, topic string) bool {
 	if b.BrokerName == s.broker.Config().BrokerName {
-		return s.broker.Topics.Get(topic) == nil
+		return s.broker.Metadata().Topics.Get(topic) == nil
 	}
 	header := codec.GetTopicConfigHeader{Topic: topic}
 	err := s.query(ctx, c, b.addr, codec.RequestGetTopicConfig, header, &codec.TopicConfigAndMapping{})

@@ -18,7 +18,7 @@ func TestBatchAboveQuota(t *testing.T) {
 	r := newPlace(t).start(t)
 	topic := protocol.NewTopicConfig("t", 1)
 	topic.Attributes = map[string]string{"quota.send.messages": "1"}
-	require.NoError(t, r.b.Topics.Put(t.Context(), topic))
+	require.NoError(t, r.b.Metadata().Topics.Put(t.Context(), topic))
 	req := &v2.SendMessageRequest{}
 	for i := range 20 {
 		req.Messages = append(req.Messages, note("t", strconv.Itoa(i), "a"))

@@ -35,7 +35,7 @@ func from(ip string) grpc.DialOption {
 
 // allow creates the user shop, who may send to all topics from the addresses.
 func (r *running) allow(t *testing.T, addrs ...string) {
-	require.NoError(t, r.b.Users.Change(func(t *acl.Table) (*acl.Table, error) {
+	require.NoError(t, r.b.Metadata().Users.Change(func(t *acl.Table) (*acl.Table, error) {
 		t, err := t.CreateUser(codec.UserInfo{Username: "shop", Password: "secret-2"})
 		if err != nil {
 			return nil, err
@@ -60,7 +60,7 @@ func TestClientChanges(t *testing.T) {
 	require.Equal(t, v2.Code_OK, r.user(t, "p1", from("127.0.0.77")).signed("shop", "secret-2").trySend("t").Code)
 	require.Equal(t, v2.Code_UNAUTHORIZED, r.user(t, "p1", from("127.0.0.78")).signed("shop", "secret-2").trySend("t").Code)
 
-	require.NoError(t, r.b.Users.Change(func(t *acl.Table) (*acl.Table, error) {
+	require.NoError(t, r.b.Metadata().Users.Change(func(t *acl.Table) (*acl.Table, error) {
 		return t.UpdateUser(codec.UserInfo{Username: "shop", Password: "secret-3"})
 	}))
 	st := r.user(t, "p1", from("127.0.0.77")).signed("shop", "secret-3").trySend("t")
@@ -116,7 +116,7 @@ func TestNamespace(t *testing.T) {
 	t.Parallel()
 	r := newPlace(t).start(t)
 	for _, topic := range []string{"shop%Both", "Both", "Plain"} {
-		require.NoError(t, r.b.Topics.Put(t.Context(), protocol.NewTopicConfig(topic, 1)))
+		require.NoError(t, r.b.Metadata().Topics.Put(t.Context(), protocol.NewTopicConfig(topic, 1)))
 	}
 	u := r.user(t, "c1")
 	for name, want := range map[string][2]string{"Both": {"shop%Both", "shop%g"}, "Plain": {"Plain", "g"}, "New": {"shop%New", "shop%g"}} {

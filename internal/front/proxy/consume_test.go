@@ -166,9 +166,9 @@ func TestOrderedGroup(t *testing.T) {
 	t.Parallel()
 	r := newPlace(t).start(t)
 	u := r.user(t, "c1")
-	group := *r.b.Groups.Find("g")
+	group := *r.b.Metadata().Groups.Find("g")
 	group.ConsumeMessageOrderly = true
-	require.NoError(t, r.b.Groups.Put(&group))
+	require.NoError(t, r.b.Metadata().Groups.Put(&group))
 	for i := range 6 {
 		m := note("t", fmt.Sprint(i), fmt.Sprint(i))
 		m.SystemProperties.MessageGroup = proto.String("one")
@@ -259,9 +259,9 @@ func TestOrderedPushAndGoodbye(t *testing.T) {
 	t.Parallel()
 	r := newPlace(t).start(t)
 	old, successor := r.user(t, "c1"), r.user(t, "c2")
-	group := *r.b.Groups.Find("g")
+	group := *r.b.Metadata().Groups.Find("g")
 	group.ConsumeMessageOrderly = true
-	require.NoError(t, r.b.Groups.Put(&group))
+	require.NoError(t, r.b.Metadata().Groups.Put(&group))
 	const messages = 16
 	for i := range messages {
 		m := note("t", fmt.Sprint(i), fmt.Sprint(i))

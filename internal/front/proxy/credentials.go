@@ -60,10 +60,10 @@ func (s *Server) caller(ctx context.Context) (caller, *v2.Status) {
 		}
 		return caller{}, statusf(v2.Code_FORBIDDEN, "%v", why)
 	}
-	if why := s.broker.Users.Suspended(); why != nil {
+	if why := s.broker.Metadata().Users.Suspended(); why != nil {
 		return caller{}, statusf(codeAway, "%v", why)
 	}
-	if s.broker.Users.Required() {
+	if s.broker.Metadata().Users.Required() {
 		var why string
 		c.credentials, why = s.login(ctx)
 		if why != "" {
@@ -119,7 +119,7 @@ func (s *Server) login(ctx context.Context) (auth.Credentials, string) {
 	}
 
 	sum, err := hex.DecodeString(fields["Signature"])
-	who, ok := s.broker.Users.Table().Login(name, date, sum)
+	who, ok := s.broker.Metadata().Users.Table().Login(name, date, sum)
 	if err != nil || !ok {
 		return auth.Credentials{}, "access denied: no user has this access key and secret"
 	}
@@ -130,7 +130,7 @@ func (s *Server) login(ctx context.Context) (auth.Credentials, string) {
 // all others.
 func (s *Server) checkRoute(c *client, topic string) *v2.Status {
 	from := s.broker.Config().Source(c.host, netip.Addr{})
-	who := s.broker.Users.Guard.Rules().Caller(c.user, from, netip.Addr{})
+	who := s.broker.Metadata().Users.Guard.Rules().Caller(c.user, from, netip.Addr{})
 	if no := who.CheckTopic([]byte(topic), acl.Route); no != nil {
 		return statusf(v2.Code_UNAUTHORIZED, "%s", no.Remark)
 	}

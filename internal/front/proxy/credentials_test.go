@@ -17,7 +17,7 @@ import (
 func TestRoutesNeedARight(t *testing.T) {
 	t.Parallel()
 	r := newPlace(t, withUsers...).start(t)
-	require.NoError(t, r.b.Users.Adopt([]byte(`{"formatVersion":1,"users":[{"username":"shop","password":"p"}],
+	require.NoError(t, r.b.Metadata().Users.Adopt([]byte(`{"formatVersion":1,"users":[{"username":"shop","password":"p"}],
 		"acls":[{"subject":"User:shop","policies":[{"entries":[
 			{"resource":"Topic:o*","actions":["Pub","Sub"],"decision":"Allow"},
 			{"resource":"Topic:orders","actions":["Pub"],"decision":"Deny"}]}]}]}`)))
@@ -30,7 +30,7 @@ func TestRoutesNeedARight(t *testing.T) {
 	require.Equal(t, v2.Code_OK, route("orders"))
 	require.Equal(t, v2.Code_UNAUTHORIZED, route("wages"))
 
-	require.NoError(t, r.b.Users.Change(func(t *acl.Table) (*acl.Table, error) {
+	require.NoError(t, r.b.Metadata().Users.Change(func(t *acl.Table) (*acl.Table, error) {
 		return t.UpdateUser(codec.UserInfo{Username: "shop", UserStatus: codec.UserDisabled})
 	}))
 	require.Equal(t, v2.Code_UNAUTHORIZED, route("orders"))
@@ -44,7 +44,7 @@ func startTeams(t *testing.T) (r *running, own, other *user) {
 		return `{"subject":"User:` + name + `","policies":[{"entries":[{"resource":"Topic:` + topics + may +
 			`,{"resource":"Group:` + groups + may + `,{"resource":"Topic:%DLQ%` + groups + may + `]}]}`
 	}
-	require.NoError(t, r.b.Users.Adopt([]byte(`{"formatVersion":1,
+	require.NoError(t, r.b.Metadata().Users.Adopt([]byte(`{"formatVersion":1,
 		"users":[{"username":"own","password":"p"},{"username":"other","password":"p"}],
 		"acls":[`+policy("own", "C*", "g*")+","+policy("other", "x*", "x*")+`]}`)))
 	return r, r.user(t, "c1").signed("own", "p"), r.user(t, "c2").signed("other", "p")

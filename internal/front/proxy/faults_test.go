@@ -55,7 +55,7 @@ func TestTopicMadeAgain(t *testing.T) {
 	del := codec.NewRequest(codec.RequestDeleteTopicInBroker)
 	del.Add("topic", "t")
 	u.remoting(r, del)
-	require.NoError(t, r.b.Topics.Put(t.Context(), protocol.NewTopicConfig("t", 1)))
+	require.NoError(t, r.b.Metadata().Topics.Put(t.Context(), protocol.NewTopicConfig("t", 1)))
 	for i := range 3 {
 		u.send(note("t", fmt.Sprint("new", i), "new"))
 	}
@@ -81,7 +81,7 @@ func TestShortWaits(t *testing.T) {
 func TestRareTag(t *testing.T) {
 	t.Parallel()
 	r := newPlace(t).start(t)
-	require.NoError(t, r.b.Topics.Put(t.Context(), protocol.NewTopicConfig("t", 1)))
+	require.NoError(t, r.b.Metadata().Topics.Put(t.Context(), protocol.NewTopicConfig("t", 1)))
 	u := r.user(t, "c1")
 	// The batch alone takes seconds of CPU under the race detector.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(u.ctx), 10*eventually)
@@ -184,11 +184,11 @@ func TestSeenByOperators(t *testing.T) {
 func TestNewQueues(t *testing.T) {
 	t.Parallel()
 	r := newPlace(t).start(t)
-	require.NoError(t, r.b.Topics.Put(t.Context(), protocol.NewTopicConfig("t", 1)))
+	require.NoError(t, r.b.Metadata().Topics.Put(t.Context(), protocol.NewTopicConfig("t", 1)))
 	u := r.user(t, "c1")
 	u.send(note("t", "1", "first"))
 	u.all("g", "t", 1, nil)
-	require.NoError(t, r.b.Topics.Put(t.Context(), protocol.NewTopicConfig("t", 8)))
+	require.NoError(t, r.b.Metadata().Topics.Put(t.Context(), protocol.NewTopicConfig("t", 8)))
 	var want []string
 	for id := range int32(8) {
 		body := fmt.Sprint("queue ", id)

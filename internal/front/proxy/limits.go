@@ -10,7 +10,7 @@ import (
 
 	"rmq/internal/base/host"
 	"rmq/internal/base/memory"
-	"rmq/internal/broker"
+	"rmq/internal/broker/core/conf"
 )
 
 // Limits that do not depend on the memory.
@@ -75,7 +75,7 @@ func newLimits(b *memory.Budget, total int64) limits {
 
 // connection is a TCP connection of the port, with its shares of the limits.
 type connection struct {
-	admitted atomic.Pointer[broker.Config] // the last configuration that has admitted its address
+	admitted atomic.Pointer[conf.Config] // the last configuration that has admitted its address
 
 	tcp    *net.TCPConn
 	socket *memory.Socket

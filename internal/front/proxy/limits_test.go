@@ -124,7 +124,7 @@ func TestConsumerThatDoesNotRead(t *testing.T) {
 	r := newPlace(t).start(t)
 	limits := &r.s.limits
 	limits.popped.Resize(3 << 20)
-	require.NoError(t, r.b.Topics.Put(t.Context(), protocol.NewTopicConfig("t", 1)))
+	require.NoError(t, r.b.Metadata().Topics.Put(t.Context(), protocol.NewTopicConfig("t", 1)))
 	slow := r.user(t, "slow", grpc.WithStaticStreamWindowSize(streamWindow))
 	const n = 6
 	for range n {

@@ -16,7 +16,7 @@ import (
 func (r *running) makeTopic(t *testing.T, name, kind string) {
 	c := protocol.NewTopicConfig(name, 4)
 	c.Attributes = map[string]string{protocol.AttrMessageType: kind}
-	require.NoError(t, r.b.Topics.Put(t.Context(), c))
+	require.NoError(t, r.b.Metadata().Topics.Put(t.Context(), c))
 }
 
 type commands = grpc.BidiStreamingClient[v2.TelemetryCommand, v2.TelemetryCommand]
@@ -69,17 +69,17 @@ func TestLiteConsumer(t *testing.T) {
 		require.Equal(t, v2.Code_OK, u.ack("g", "Chats", got[0]))
 	}
 
-	_, err = r.b.Groups.Delete("g")
+	_, err = r.b.Metadata().Groups.Delete("g")
 	require.NoError(t, err)
 	_, err = u.Heartbeat(u.ctx, &v2.HeartbeatRequest{Group: named("g")})
 	require.NoError(t, err)
-	require.Equal(t, "Chats", codec.LiteParent(r.b.Groups.Get("g")), "a heartbeat makes the group as it was")
+	require.Equal(t, "Chats", codec.LiteParent(r.b.Metadata().Groups.Get("g")), "a heartbeat makes the group as it was")
 
 	require.Equal(t, v2.Code_ILLEGAL_TOPIC, u.sync(v2.LiteSubscriptionAction_PARTIAL_ADD, "Other", "a"))
 	require.Equal(t, v2.Code_ILLEGAL_LITE_TOPIC, u.sync(v2.LiteSubscriptionAction_PARTIAL_ADD, "Chats", "a/b"))
 	_, _, err = r.user(t, "c2").start(v2.ClientType_PUSH_CONSUMER, "g")
 	require.ErrorContains(t, err, "use a LitePushConsumer")
-	require.NoError(t, r.b.Groups.Put(protocol.NewSubscriptionGroupConfig("ordinary")))
+	require.NoError(t, r.b.Metadata().Groups.Put(protocol.NewSubscriptionGroupConfig("ordinary")))
 	_, _, err = r.user(t, "c3").start(v2.ClientType_LITE_PUSH_CONSUMER, "ordinary")
 	require.ErrorContains(t, err, "+lite.bind.topic=Chats")
 }
@@ -91,7 +91,7 @@ func TestLiteTakeover(t *testing.T) {
 	r.makeTopic(t, "Chats", protocol.TypeLite)
 	g := protocol.NewSubscriptionGroupConfig("g")
 	g.Attributes = map[string]string{codec.AttrLiteTopic: "Chats", codec.AttrLiteModel: "Exclusive"}
-	require.NoError(t, r.b.Groups.Put(g))
+	require.NoError(t, r.b.Metadata().Groups.Put(g))
 	old, taker := r.user(t, "old"), r.user(t, "taker")
 	stream, _, err := old.start(v2.ClientType_LITE_PUSH_CONSUMER, "g")
 	require.NoError(t, err)

@@ -83,7 +83,7 @@ func TestManyLargeSendsOfOneClient(t *testing.T) {
 func TestCancelledReceive(t *testing.T) {
 	t.Parallel()
 	r := newPlace(t).start(t)
-	require.NoError(t, r.b.Topics.Put(t.Context(), protocol.NewTopicConfig("t", 1)))
+	require.NoError(t, r.b.Metadata().Topics.Put(t.Context(), protocol.NewTopicConfig("t", 1)))
 	u := r.user(t, "c1")
 	awaitPops := func(n int) {
 		labtest.Eventually(t, pollTime/2, fmt.Sprint(n, " pops wait"), func() bool {

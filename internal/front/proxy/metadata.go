@@ -100,7 +100,7 @@ func (s *Server) groupConfig(
 	}
 
 	if first == nil {
-		first = s.broker.Groups.Get(name)
+		first = s.broker.Metadata().Groups.Get(name)
 	}
 	if first == nil {
 		first = protocol.NewSubscriptionGroupConfig(name)
@@ -116,7 +116,7 @@ func (s *Server) groupAt(
 	b *brokerQueues,
 ) *protocol.SubscriptionGroupConfig {
 	if b.BrokerName == s.broker.Config().BrokerName || len(name) > maxNameBytes {
-		return s.broker.Groups.Get(name)
+		return s.broker.Metadata().Groups.Get(name)
 	}
 	fetch := func(ctx context.Context, old *protocol.SubscriptionGroupConfig) (*protocol.SubscriptionGroupConfig, error) {
 		var g protocol.SubscriptionGroupConfig

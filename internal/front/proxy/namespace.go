@@ -54,7 +54,7 @@ func (c *client) topicName(ctx context.Context, topic *v2.Resource, age time.Dur
 	s := c.s
 	plain := topic.GetName()
 	scoped := within(topic.GetResourceNamespace(), plain)
-	if scoped == plain || len(scoped) > maxNameBytes || s.broker.Topics.Get(scoped) != nil {
+	if scoped == plain || len(scoped) > maxNameBytes || s.broker.Metadata().Topics.Get(scoped) != nil {
 		return scoped
 	}
 
@@ -105,7 +105,7 @@ func (c *client) names(ctx context.Context, topic, group *v2.Resource) (topicNam
 func (c *client) groupName(group *v2.Resource) string {
 	plain := group.GetName()
 	scoped := within(group.GetResourceNamespace(), plain)
-	groups := c.s.broker.Groups
+	groups := c.s.broker.Metadata().Groups
 	if groups.Get(scoped) == nil && groups.Get(plain) != nil {
 		return plain
 	}

@@ -130,7 +130,7 @@ func TestRefusalsAreLogged(t *testing.T) {
 	r, log := startLogged(t)
 	fifo := protocol.NewTopicConfig("t", 1)
 	fifo.Attributes = map[string]string{"message.type": "FIFO"}
-	require.NoError(t, r.b.Topics.Put(t.Context(), fifo))
+	require.NoError(t, r.b.Metadata().Topics.Put(t.Context(), fifo))
 	u := r.user(t, "c1")
 	for range 2 {
 		_, err := u.SendMessage(u.ctx, &v2.SendMessageRequest{Messages: []*v2.Message{note("t", "1", "a")}})
@@ -155,7 +155,7 @@ func TestBeyondLimits(t *testing.T) {
 	u := r.user(t, "c1")
 	got := map[string]*v2.Message{}
 	for _, topic := range []string{"t", "other"} {
-		require.NoError(t, r.b.Topics.Put(t.Context(), protocol.NewTopicConfig(topic, 1)))
+		require.NoError(t, r.b.Metadata().Topics.Put(t.Context(), protocol.NewTopicConfig(topic, 1)))
 		u.send(note(topic, "1", "a"))
 		got[topic] = u.all("g", topic, 1, nil)[0]
 	}

@@ -21,8 +21,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"rmq/internal/base/config"
+	"rmq/internal/base/freeport"
 	"rmq/internal/broker"
-	"rmq/internal/lab/cluster"
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/wire/acl"
 	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
@@ -43,7 +44,7 @@ type place struct {
 // newPlace finds room for a broker with these settings, given as key and value by turns.
 func newPlace(t *testing.T, more ...string) *place {
 	t.Helper()
-	first, err := cluster.FreePorts(t.Context(), 6)
+	first, err := freeport.Take(t.Context(), 6)
 	require.NoError(t, err)
 	p := &place{dir: t.TempDir(), port: first + 2}
 	for i := 0; i < len(more); i += 2 {
@@ -69,7 +70,7 @@ func (p *place) start(t *testing.T) *running {
 			flags = append(flags, config.Setting{Key: key, Value: value, From: config.FromFlag(key)})
 		}
 	}
-	settings, _, err := broker.LoadConfig(broker.LoadOptions{Flags: flags, Strict: true, Getenv: func(string) string { return "" }})
+	settings, _, err := conf.LoadConfig(conf.LoadOptions{Flags: flags, Strict: true, Getenv: func(string) string { return "" }})
 	require.NoError(t, err)
 	log := slog.New(slog.DiscardHandler)
 	if testing.Verbose() {
@@ -133,7 +134,7 @@ func (r *running) routeTo(t *testing.T, name string, brokers ...*running) {
 	topic := protocol.NewTopicConfig(name, 1)
 	known := &route{topic: topic, read: time.Now().Add(time.Hour)}
 	for _, at := range brokers {
-		require.NoError(t, at.b.Topics.Put(t.Context(), topic))
+		require.NoError(t, at.b.Metadata().Topics.Put(t.Context(), topic))
 		c := at.b.Config()
 		b := brokerQueues{QueueData: protocol.QueueData{BrokerName: c.BrokerName, ReadQueueNums: 1, WriteQueueNums: 1, Perm: topic.Perm}}
 		if at != r {
@@ -260,7 +261,7 @@ func TestSigned(t *testing.T) {
 	r := newPlace(t, withUsers...).start(t)
 	signed := func(name, secret string) *user { return r.user(t, name).signed(name, secret) }
 	signed("admin", "secret-1").send(note("t", "1", "a"))
-	require.NoError(t, r.b.Users.Change(func(t *acl.Table) (*acl.Table, error) {
+	require.NoError(t, r.b.Metadata().Users.Change(func(t *acl.Table) (*acl.Table, error) {
 		return t.CreateUser(codec.UserInfo{Username: "guest", Password: "secret-2"})
 	}))
 	for _, c := range []struct {

@@ -187,7 +187,7 @@ func (r *receiving) sentBack(ctx context.Context) *receiving {
 // hasRetryTopic reports whether the broker of this name has the retry topic of a group.
 func (s *Server) hasRetryTopic(ctx context.Context, c *client, broker, topic string) bool {
 	if broker == s.broker.Config().BrokerName {
-		return s.broker.Topics.Get(topic) != nil
+		return s.broker.Metadata().Topics.Get(topic) != nil
 	}
 	// The cache of routes does not keep that a topic has none, which is the usual case here.
 	r, _ := s.retryTopics.get(ctx, s.group, topic, routeAge, func(ctx context.Context, _ *route) (*route, error) {
@@ -271,7 +271,7 @@ func (s *Server) receiving(
 		}
 	}
 
-	t := s.broker.Topics.Get(r.topic)
+	t := s.broker.Metadata().Topics.Get(r.topic)
 	fifo := t != nil && t.Attributes["message.type"] == "FIFO"
 	if fifo && !r.header.Order && s.told.Due("order "+r.group+" "+r.topic) {
 		s.log.Warn("a consumer group reads a FIFO topic without order: "+

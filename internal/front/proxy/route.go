@@ -100,7 +100,7 @@ func (s *Server) find(ctx context.Context, c *client, topic string, age time.Dur
 		case old != nil && !errors.Is(err, errNoTopic):
 			return old, errSilent // the brokers are most likely where they were
 		}
-		if mine := s.broker.Topics.Get(topic); mine != nil && silence(err) != nil && ctx.Err() == nil {
+		if mine := s.broker.Metadata().Topics.Get(topic); mine != nil && silence(err) != nil && ctx.Err() == nil {
 			r = s.alone(mine)
 			r.partial = true
 			return r, errSilent
@@ -126,7 +126,7 @@ func (s *Server) ask(ctx context.Context, c *client, topic string) (*route, erro
 	ctx, cancel := context.WithTimeout(ctx, routeWait)
 	defer cancel()
 
-	mine := s.broker.Topics.Get(topic)
+	mine := s.broker.Metadata().Topics.Get(topic)
 	data, err := s.routeData(ctx, c, topic)
 	if err == nil && len(data.BrokerDatas) > 0 {
 		r := s.routeOf(data, mine)

@@ -21,7 +21,7 @@ func TestSilentNameServer(t *testing.T) {
 	a := newPlace(t, "namesrvAddr", silent.Addr().String()+";"+ns.Addr, "autoCreateTopicEnable", "false").start(t)
 	b := newPlace(t, "namesrvAddr", ns.Addr, "brokerName", "broker-b").start(t)
 	t.Cleanup(func() { _ = silent.Close() }) // first, so that a does not wait for it when it stops
-	require.NoError(t, b.b.Topics.Put(t.Context(), protocol.NewTopicConfig("t", 1)))
+	require.NoError(t, b.b.Metadata().Topics.Put(t.Context(), protocol.NewTopicConfig("t", 1)))
 
 	u := a.user(t, "p1")
 	labtest.Eventually(t, eventually, "a route from the second name server", func() bool {
@@ -43,7 +43,7 @@ func TestNoRouteYet(t *testing.T) {
 		}
 	}()
 	r := newPlace(t, "namesrvAddr", gone.Addr().String()).start(t)
-	require.NoError(t, r.b.Topics.Put(t.Context(), protocol.NewTopicConfig("t", 2)))
+	require.NoError(t, r.b.Metadata().Topics.Put(t.Context(), protocol.NewTopicConfig("t", 2)))
 
 	u := r.user(t, "p1")
 	u.send(note("t", "1", "a"))

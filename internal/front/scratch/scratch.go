@@ -104,6 +104,6 @@ func (t *Topics) Create(topic string) {
 	if b := t.broker.Load(); b != nil && !isOwn {
 		const template, queues = "TBW102", 4
 		// After an error the client learns that there is no such topic, and a send learns why.
-		_, _ = b.Topics.CreateOnSend(context.Background(), topic, template, queues, false)
+		_, _ = b.Metadata().Topics.CreateOnSend(context.Background(), topic, template, queues, false)
 	}
 }

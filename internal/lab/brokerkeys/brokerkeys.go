@@ -9,14 +9,14 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/base/config"
-	"rmq/internal/broker"
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/measure/factor"
 	"rmq/internal/measure/results"
 )
 
 // load returns the configuration of a broker with these keys, whatever the environment.
-func load(keys map[string]string) (*broker.Config, error) {
-	o := broker.LoadOptions{
+func load(keys map[string]string) (*conf.Config, error) {
+	o := conf.LoadOptions{
 		Strict:   true,
 		Getenv:   func(string) string { return "" },
 		Hostname: func() (string, error) { return "bench", nil },
@@ -26,7 +26,7 @@ func load(keys map[string]string) (*broker.Config, error) {
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		o.Flags = append(o.Flags, config.Setting{Key: key, Value: keys[key], From: config.FromFlag("set")})
 	}
-	settings, _, err := broker.LoadConfig(o)
+	settings, _, err := conf.LoadConfig(o)
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +54,7 @@ func Apply(c results.Cell, o *engine.Options) error {
 var unused = []string{"Retention", "MessageDelay", "ResetStoreTime"}
 
 // changed returns the options of the engine that differ between two configurations, with their values in the second.
-func changed(from, to *broker.Config) map[string]reflect.Value {
+func changed(from, to *conf.Config) map[string]reflect.Value {
 	options := map[string]reflect.Value{}
 	before := reflect.ValueOf(from.EngineOptions())
 	for f, value := range reflect.ValueOf(to.EngineOptions()).Fields() {
@@ -67,7 +67,7 @@ func changed(from, to *broker.Config) map[string]reflect.Value {
 
 // reachesEngine reports whether another value of a key changes the engine. The levels of a run may all be the default.
 func reachesEngine(key string) bool {
-	plain := broker.DefaultConfig()
+	plain := conf.DefaultConfig()
 	other := plain
 	for f, value := range reflect.ValueOf(&other).Elem().Fields() {
 		switch name, _, _ := strings.Cut(f.Tag.Get("prop"), ","); {

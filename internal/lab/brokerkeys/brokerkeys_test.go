@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"rmq/engine"
-	"rmq/internal/broker"
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/measure/factor"
 	"rmq/internal/measure/results"
 )
@@ -36,7 +36,7 @@ func TestApply(t *testing.T) {
 
 // Proves that a level which is the broker's default is the engine's too: Apply changes nothing for it.
 func TestSameDefaults(t *testing.T) {
-	c := broker.DefaultConfig()
+	c := conf.DefaultConfig()
 	brokers := c.EngineOptions()
 	own := engine.Options{Dir: brokers.Dir, Cluster: brokers.Cluster, Scrub: engine.ScrubOptions{Enabled: true}}
 	brokers.EnsureDefaults()

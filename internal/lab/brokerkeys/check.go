@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"rmq/internal/base/config"
-	"rmq/internal/broker"
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/measure/factor"
 	"rmq/internal/measure/results"
 )
@@ -55,7 +55,7 @@ func Check(key string, cells []results.Cell) error {
 }
 
 func checkEffect(key string, cells []results.Cell) error {
-	known := broker.KnownKeys()
+	known := conf.KnownKeys()
 	switch i := slices.IndexFunc(known, func(k config.Known) bool { return k.Name == key }); {
 	case i < 0:
 		return nil // load names the nearest key

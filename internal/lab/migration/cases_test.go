@@ -14,6 +14,7 @@ import (
 	"rmq/client"
 	"rmq/engine/storetool"
 	"rmq/internal/broker"
+	"rmq/internal/broker/ops/convert"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
@@ -46,9 +47,9 @@ func TestConvertOurs(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, resp.Err())
 
-	_, err = broker.Convert(t.Context(), broker.ConvertOptions{Source: storeAt(old.Dir), Member: NewGroup(t, ns)[0].Config(t)})
+	_, err = broker.Convert(t.Context(), convert.ConvertOptions{Source: storeAt(old.Dir), Member: NewGroup(t, ns)[0].Config(t)})
 	require.ErrorIs(t, err, storetool.ErrInUse)
-	require.NoError(t, old.Offsets.Save())
+	require.NoError(t, old.Clients().Offsets.Save())
 	killed := t.TempDir()
 	labtest.Eventually(t, patience, "a copy during which no file was replaced", func() bool {
 		return os.RemoveAll(killed) == nil && os.CopyFS(killed, os.DirFS(old.Dir)) == nil
@@ -119,7 +120,7 @@ func TestInterruptedConversion(t *testing.T) {
 	g := NewGroup(t, Namesrv(t))
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	_, err := broker.Convert(ctx, broker.ConvertOptions{Source: storeAt(dir), Member: g[0].Config(t)})
+	_, err := broker.Convert(ctx, convert.ConvertOptions{Source: storeAt(dir), Member: g[0].Config(t)})
 	require.ErrorIs(t, err, context.Canceled)
 	require.NoError(t, os.MkdirAll(g[0].Dir+"/converting/raft-n0/commitlog/left-by-a-kill", 0o755))
 	require.ErrorContains(t, g[0].TryStart(), "run 'mqadmin store convert' again")
@@ -153,7 +154,7 @@ func TestRejectedStores(t *testing.T) {
 		}
 		before := contents(t, dir)
 		require.ErrorContains(t, NewNode(t, ns, dir).TryStart(), want)
-		_, err := broker.Convert(t.Context(), broker.ConvertOptions{Source: storeAt(dir), Member: NewGroup(t, ns)[0].Config(t)})
+		_, err := broker.Convert(t.Context(), convert.ConvertOptions{Source: storeAt(dir), Member: NewGroup(t, ns)[0].Config(t)})
 		require.ErrorContains(t, err, want)
 		require.Equal(t, before, contents(t, dir))
 	}

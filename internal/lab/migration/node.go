@@ -12,6 +12,8 @@ import (
 
 	"rmq/engine/storetool"
 	"rmq/internal/broker"
+	"rmq/internal/broker/core/conf"
+	"rmq/internal/broker/ops/convert"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/sim"
 	"rmq/replication/modes"
@@ -99,7 +101,7 @@ func NewGroup(t *testing.T, namesrv string, more ...string) Group {
 }
 
 // Config returns the configuration of a member, for a conversion.
-func (n *Node) Config(t *testing.T) *broker.Config {
+func (n *Node) Config(t *testing.T) *conf.Config {
 	t.Helper()
 	n.node.Store = n.Dir
 	s, err := n.node.Settings()
@@ -108,9 +110,9 @@ func (n *Node) Config(t *testing.T) *broker.Config {
 }
 
 // Convert converts a store for the first member, and starts all.
-func (g Group) Convert(t *testing.T, source storetool.Options) *broker.Converted {
+func (g Group) Convert(t *testing.T, source storetool.Options) *convert.Converted {
 	t.Helper()
-	r, err := broker.Convert(t.Context(), broker.ConvertOptions{Source: source, Member: g[0].Config(t)})
+	r, err := broker.Convert(t.Context(), convert.ConvertOptions{Source: source, Member: g[0].Config(t)})
 	require.NoError(t, err)
 	for _, n := range g {
 		n.Start(t)

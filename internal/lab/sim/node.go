@@ -12,6 +12,7 @@ import (
 	"rmq/internal/base/vfs"
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/broker"
+	"rmq/internal/broker/core/conf"
 	"rmq/internal/lab/memnet"
 	"rmq/replication"
 )
@@ -59,9 +60,9 @@ func (n *Node) place(ctx context.Context, ip string) error {
 }
 
 // Settings loads the configuration of the next start.
-func (n *Node) Settings() (*broker.Settings, error) {
-	conf := maps.Clone(n.Conf).Set("storePathRootDir=" + n.Store)
-	s, _, err := broker.LoadConfig(broker.LoadOptions{Flags: conf.flags(), Strict: true, Getenv: noEnv})
+func (n *Node) Settings() (*conf.Settings, error) {
+	keys := maps.Clone(n.Conf).Set("storePathRootDir=" + n.Store)
+	s, _, err := conf.LoadConfig(conf.LoadOptions{Flags: keys.flags(), Strict: true, Getenv: noEnv})
 	return s, err
 }
 

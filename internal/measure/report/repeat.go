@@ -54,7 +54,7 @@ func (r *Renderer) RepeatCommand(c results.Cell) string {
 	flag("warmup", seconds(m.WarmupS))
 	flag("reps", fmt.Sprint(m.Reps))
 	if len(m.Machines) == 0 {
-		flag("max-bytes", results.FormatSize(m.MaxBytes))
+		flag("max-bytes", factor.FormatSize(m.MaxBytes))
 	}
 	for _, name := range []string{"hosts", "load-hosts"} {
 		flag(name, m.Config[name]) // the name of a host needs no quotes

@@ -1,16 +1,10 @@
 package report
 
 import (
-	"io"
 	"strings"
 
 	"rmq/internal/measure/page"
 )
-
-// Width returns the number of columns for lines written to w: the width of the terminal, else COLUMNS, else 80.
-func Width(w io.Writer) int {
-	return page.Width(w)
-}
 
 // Wrapped breaks text of several paragraphs so that no line is wider than width.
 func Wrapped(text string, width int) string {

@@ -95,7 +95,7 @@ func (c Cell) Factors() []Factor {
 	return f
 }
 
-func (c Cell) size() string { return cmp.Or(c.Sizes, FormatSize(int64(c.SizeBytes))) }
+func (c Cell) size() string { return cmp.Or(c.Sizes, factor.FormatSize(int64(c.SizeBytes))) }
 
 // unsafeInName matches the characters that ID replaces with an underscore.
 var unsafeInName = regexp.MustCompile(`[^A-Za-z0-9._=-]+`)
@@ -145,12 +145,6 @@ func (c Cell) ID() string {
 		return fmt.Sprintf("%.*s-%08x", longest, id, crc32.ChecksumIEEE([]byte(text)))
 	}
 	return id
-}
-
-// FormatSize prints a number of bytes in the largest binary unit that keeps it whole, the form
-// that flags take.
-func FormatSize(n int64) string {
-	return factor.FormatSize(n)
 }
 
 // ParseSize reads what [FormatSize] prints, and other ways to write a size.

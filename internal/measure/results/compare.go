@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"rmq/internal/measure/factor"
 	"rmq/internal/measure/verdict"
 )
 
@@ -589,7 +590,7 @@ func differences(a, b *Run) []Difference {
 	add("warm-up", trimFloat(ma.WarmupS)+" s", trimFloat(mb.WarmupS)+" s")
 	add("repetitions", fmt.Sprint(ma.Reps), fmt.Sprint(mb.Reps))
 	add("seed", fmt.Sprint(ma.Seed), fmt.Sprint(mb.Seed))
-	add("max bytes", FormatSize(ma.MaxBytes), FormatSize(mb.MaxBytes))
+	add("max bytes", factor.FormatSize(ma.MaxBytes), factor.FormatSize(mb.MaxBytes))
 	addMap("config ", ma.Config, mb.Config)
 
 	// A run that ended early may have no record of its environment.

@@ -94,9 +94,6 @@ const (
 	FactorAutoBatch = "auto_batch" // true, false; see [Cell.AutoBatch]
 )
 
-// FactorRead is the read mode of the engine, in Cell.Extra unless it is the default.
-const FactorRead = "read"
-
 // AutoBatch reports whether package client batches messages. By default it does where a producer has several in flight.
 func (c Cell) AutoBatch() bool {
 	if level := c.Extra[FactorAutoBatch]; level != "" {

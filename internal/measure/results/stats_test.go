@@ -7,6 +7,8 @@ import (
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/measure/factor"
 )
 
 // Proves Holm's correction on a worked example: 0.01·4, 0.03·3, 0.04·2 held up by 0.09, 0.005 … in
@@ -80,7 +82,7 @@ func TestFormats(t *testing.T) {
 		{FormatUS(1040), "1.04 ms"}, {FormatUS(2.5e6), "2.50 s"}, {FormatUS(math.NaN()), "n/a"},
 		{FormatRate(148_213), "148 k msg/s"}, {FormatRate(1.04e6), "1.04 M msg/s"}, {FormatRate(950), "950 msg/s"},
 		{FormatBytes(1.06 * (1 << 30)), "1.06 GiB"}, {FormatBytes(999), "999 B"},
-		{FormatSize(1024), "1KiB"}, {FormatSize(100), "100B"}, {FormatSize(0), "0B"}, {FormatSize(4 << 30), "4GiB"},
+		{factor.FormatSize(1024), "1KiB"}, {factor.FormatSize(100), "100B"}, {factor.FormatSize(0), "0B"}, {factor.FormatSize(4 << 30), "4GiB"},
 		{FormatPercent(0.884), "88 %"}, {FormatPercent(0.031), "3.1 %"}, {FormatPercent(0), "0 %"}, {FormatPercent(0.0001), "< 0.1 %"},
 	} {
 		require.Equal(t, c.want, c.got)

@@ -60,9 +60,6 @@ type Verdict struct {
 	P         float64 // two-sided, of "the ratio is 1"
 }
 
-// Decided reports whether more rounds are of no use.
-func (v Verdict) Decided() bool { return v.Outcome != Undecided }
-
 // Paired judges sides that were measured together, from ln(B/A) of each round.
 func (r Rule) Paired(logRatios []float64) Verdict {
 	n := len(logRatios)

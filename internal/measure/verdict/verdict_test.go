@@ -84,7 +84,7 @@ func TestErrorRate(t *testing.T) {
 		for range runs {
 			var logs []float64
 			v := Verdict{Outcome: Undecided}
-			for budget := 20 + rng.IntN(30); len(logs) < budget && !v.Decided(); {
+			for budget := 20 + rng.IntN(30); len(logs) < budget && v.Outcome == Undecided; {
 				logs = append(logs, math.Log(ratio)+side()-side())
 				if n := len(logs); n == LastLook(n) || n == budget {
 					v = Rule{}.Paired(logs)

@@ -19,7 +19,6 @@ var headerClasses = map[string]any{
 	"QueryDataVersionResponseHeader":            QueryDataVersionResponse{},
 	"BrokerHeartbeatRequestHeader":              BrokerHeartbeatHeader{},
 	"GetBrokerMemberGroupRequestHeader":         GetBrokerMemberGroupHeader{},
-	"NotifyMinBrokerIdChangeRequestHeader":      NotifyMinBrokerIDChangeHeader{},
 	"GetRouteInfoRequestHeader":                 GetRouteInfoHeader{},
 	"PutKVConfigRequestHeader":                  PutKVConfigHeader{},
 	"GetKVConfigRequestHeader":                  KVConfigHeader{},
@@ -79,8 +78,6 @@ var headerClasses = map[string]any{
 	"EndTransactionRequestHeader":               EndTransactionHeader{},
 	"CheckTransactionStateRequestHeader":        CheckTransactionStateHeader{},
 	"ResumeCheckHalfMessageRequestHeader":       ResumeCheckHalfMessageHeader{},
-	"ExchangeHAInfoRequestHeader":               ExchangeHAInfoHeader{},
-	"ResetMasterFlushOffsetHeader":              ResetMasterFlushOffsetHeader{},
 }
 
 // Members that every 5.x request may carry, and that mean nothing to a broker without static topics and proxies.

@@ -327,15 +327,3 @@ type ResumeCheckHalfMessageHeader struct {
 	Topic string `ext:"topic"`
 	MsgID string `ext:"msgId"`
 }
-
-// ExchangeHAInfoHeader is header and answer of EXCHANGE_BROKER_HA_INFO.
-type ExchangeHAInfoHeader struct {
-	MasterHAAddress   string `ext:"masterHaAddress"`
-	MasterFlushOffset *int64 `ext:"masterFlushOffset"`
-	MasterAddress     string `ext:"masterAddress"`
-}
-
-// ResetMasterFlushOffsetHeader is the header of RESET_MASTER_FLUSH_OFFSET.
-type ResetMasterFlushOffsetHeader struct {
-	MasterFlushOffset int64 `ext:"masterFlushOffset,required"`
-}

@@ -65,15 +65,6 @@ type GetBrokerMemberGroupHeader struct {
 	BrokerName  string `ext:"brokerName,required"`
 }
 
-// NotifyMinBrokerIDChangeHeader is the header of NOTIFY_MIN_BROKER_ID_CHANGE.
-type NotifyMinBrokerIDChangeHeader struct {
-	MinBrokerID       *int64 `ext:"minBrokerId"`
-	BrokerName        string `ext:"brokerName"`
-	MinBrokerAddr     string `ext:"minBrokerAddr"`
-	OfflineBrokerAddr string `ext:"offlineBrokerAddr"`
-	HABrokerAddr      string `ext:"haBrokerAddr"`
-}
-
 // GetRouteInfoHeader is the header of GET_ROUTEINFO_BY_TOPIC (GetRouteInfoRequestHeader).
 type GetRouteInfoHeader struct {
 	Topic                  string `ext:"topic,required"`

@@ -300,13 +300,6 @@ func answer(req, resp *codec.Command) {
 	resp.Flag |= flagResponse
 }
 
-// Flush writes what is queued on the calling goroutine, unless another one is about to. It does not wait for the
-// peer, but costs a system call.
-func (c *Conn) Flush() { c.flush() }
-
-// Rest is for a handler that is about to wait in Serve or Drained: responses then leave without the reader.
-func (c *Conn) Rest() { c.rest() }
-
 // Close closes the connection at once: unsent bytes are lost, outstanding calls end with [ErrClosed]. It may be called
 // more than once and does not wait for [Handler.Closed].
 func (c *Conn) Close() error {

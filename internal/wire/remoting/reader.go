@@ -67,7 +67,7 @@ func (c *Conn) received(n int) {
 
 // readEnded returns the error of a read once the connection may be closed.
 func (c *Conn) readEnded(err error) error {
-	c.rest()
+	c.Rest()
 	// Stop has ended the read. Returning would close the connection, but its answers must still leave.
 	if c.stopped() {
 		c.parked.Store(true)
@@ -88,13 +88,13 @@ func (c *Conn) serveRead() error {
 	// answers leave with these.
 	c.full = full && !c.full && err == nil
 	if !c.full {
-		c.rest()
+		c.Rest()
 	}
 	return err
 }
 
-// rest is called when the reader is about to wait: the answers to what it has served leave.
-func (c *Conn) rest() {
+// Rest is called when the reader is about to wait, also in Serve or Drained: the answers to what it has served leave.
+func (c *Conn) Rest() {
 	c.full = false
 	c.mu.Lock()
 	if !c.serving {
@@ -200,7 +200,7 @@ const maxHeaderBytes = 4 << 20
 
 // relieve sends what the frames served so far have produced, and, at a server, waits while there is too much of it.
 func (c *Conn) relieve() error {
-	c.flush()
+	c.Flush()
 	if !c.ep.holdReaders || !c.Full() {
 		return nil
 	}
@@ -224,7 +224,7 @@ func (c *Conn) relieve() error {
 // queue meanwhile a writer, and returns the inbox if little is left in it.
 func (c *Conn) pause() {
 	c.ep.handler.Drained(c)
-	c.rest()
+	c.Rest()
 	if in := c.in; in.big == nil && !in.own && len(in.unserved()) <= idleBytes {
 		c.small = append(c.small[:0], in.unserved()...)
 		c.in = nil
@@ -243,7 +243,7 @@ func (c *Conn) resume() {
 // idle is called by the transport before it waits for bytes.
 func (c *Conn) idle() {
 	if c.full {
-		c.rest()
+		c.Rest()
 	}
 	c.unborrow()
 }

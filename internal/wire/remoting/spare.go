@@ -65,7 +65,7 @@ func (s *spare) serves(req *codec.Command, now int64) bool {
 func (c *Conn) rejectUse(req *codec.Command) error {
 	if errors.As(c.spare.shortage, new(*memory.LackError)) {
 		c.Reply(req, codec.NewResponse(req, protocol.ResponseSystemBusy, "[OVERLOAD]"+c.spare.shortage.Error()))
-		c.rest()
+		c.Rest()
 	}
 	return c.rejectSpare()
 }

@@ -68,8 +68,8 @@ func (c *Conn) kick() {
 	}
 }
 
-// flush writes what is queued, unless another goroutine does. It never waits for the peer.
-func (c *Conn) flush() {
+// Flush writes what is queued on the calling goroutine, unless another one is about to. It does not wait for the peer.
+func (c *Conn) Flush() {
 	c.mu.Lock()
 	c.flushLocked()
 }

@@ -98,7 +98,7 @@ func TestPromoteSlaveOfApache(t *testing.T) {
 	want := migration.Write(t, ns, master.addr, true)
 	settled := time.Now().Add(5 * time.Second) // Apache's checkpoints, and the requests of the slaves, come every second
 	labtest.Eventually(t, time.Minute, "the slaves have the last offset", func() bool {
-		offset, _ := slaves[1].Offsets.Query([]byte("Workers"), []byte("Steps"), 0)
+		offset, _ := slaves[1].Clients().Offsets.Query([]byte("Workers"), []byte("Steps"), 0)
 		return offset == 1 && time.Now().After(settled)
 	})
 	master.Kill()

@@ -172,7 +172,7 @@ func (s *session) audit(r io.Reader, a *harness.Auditor) (offset int64, err erro
 	current := int32(guest.Scan)
 	reader := a.Queue("log", 0) // a log without queues is its only one
 	var header [guest.RecordHeader]byte
-	buf := make([]byte, harness.MaxSizeBytes)
+	buf := make([]byte, factor.MaxSizeBytes)
 	for {
 		if _, err := io.ReadFull(r, header[:]); err != nil {
 			return offset, err
@@ -183,7 +183,7 @@ func (s *session) audit(r io.Reader, a *harness.Auditor) (offset int64, err erro
 		}
 		offset = int64(binary.BigEndian.Uint64(header[4:]))
 		size := binary.BigEndian.Uint32(header[12:])
-		if size > harness.MaxSizeBytes {
+		if size > factor.MaxSizeBytes {
 			return offset, fmt.Errorf("the record at %d has %d bytes", offset, size)
 		}
 		body := buf[:size]

@@ -10,7 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"rmq/internal/bench/harness"
 	"rmq/internal/lab/resultstest"
 	"rmq/internal/measure/results"
 )
@@ -21,7 +20,7 @@ func makeUp(t *testing.T, o *Options, p topicRun, perS float64, searches ...*res
 	cells := resultstest.Matrix([]string{"async"}, []int{p.topics}, []int{4})
 	store, err := resultstest.Write(filepath.Join(o.Out, p.String()), resultstest.Options{Cells: cells, Reps: 1, Edit: func(r *results.Rep) {
 		r.Closed.Throughput.AckedPerS = perS
-		r.Closed.Phases = []results.Phase{{Name: harness.PhaseRestart, StartS: 3, EndS: 4.5}}
+		r.Closed.Phases = []results.Phase{{Name: results.PhaseRestart, StartS: 3, EndS: 4.5}}
 	}})
 	require.NoError(t, err)
 	run, err := store.Load()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/Azure/go-amqp"
 
+	"rmq/internal/base/freeport"
 	"rmq/internal/base/vfs"
 	"rmq/internal/bench/driver/peer"
 	"rmq/internal/bench/harness"
@@ -61,7 +62,7 @@ func (system) Describe(home string, c results.Cell) results.Target {
 }
 
 func (system) Start(ctx context.Context, s *peer.Server) error {
-	port, err := peer.Ports(ctx, 1)
+	port, err := freeport.Take(ctx, 1)
 	if err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"rmq/internal/base/freeport"
 	"rmq/internal/bench/driver/peer"
 	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
@@ -94,7 +95,7 @@ func (system) Settings(c results.Cell) []map[string]string {
 
 // Start implements [peer.System]. Each node is broker and controller in one.
 func (system) Start(ctx context.Context, s *peer.Server) error {
-	port, err := peer.Ports(ctx, 3*s.Nodes)
+	port, err := freeport.Take(ctx, 3*s.Nodes)
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"rmq/internal/base/freeport"
 	"rmq/internal/bench/driver/peer"
 	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
@@ -83,7 +84,7 @@ func (system) Describe(home string, c results.Cell) results.Target {
 }
 
 func (system) Start(ctx context.Context, s *peer.Server) error {
-	port, err := peer.Ports(ctx, 2*s.Nodes)
+	port, err := freeport.Take(ctx, 2*s.Nodes)
 	if err != nil {
 		return err
 	}

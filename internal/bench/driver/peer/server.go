@@ -104,11 +104,6 @@ func (s *Server) AllPrinted(ctx context.Context, text string) error {
 	return nil
 }
 
-// Ports returns the first of n free ports in a row on loopback.
-func Ports(ctx context.Context, n int) (int, error) {
-	return cluster.FreePorts(ctx, n)
-}
-
 // Write writes a configuration file into the directory of the server and returns its path.
 func (s *Server) Write(name string, lines ...string) (string, error) {
 	path := filepath.Join(s.Dir, name)

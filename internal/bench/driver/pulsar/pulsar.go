@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"rmq/internal/base/freeport"
 	"rmq/internal/bench/driver/exec"
 	"rmq/internal/bench/driver/peer"
 	"rmq/internal/bench/harness"
@@ -96,7 +97,7 @@ var opens = []string{
 }
 
 func (system) Start(ctx context.Context, s *peer.Server) error {
-	port, err := peer.Ports(ctx, 3)
+	port, err := freeport.Take(ctx, 3)
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"rmq/internal/base/freeport"
 	"rmq/internal/bench/driver/peer"
 	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
@@ -77,7 +78,7 @@ func syncMethod(flush string) string {
 
 func (system) Start(ctx context.Context, s *peer.Server) error {
 	// epmd has the first port. Node i has 1+2i for clients and 2+2i for the other nodes; see also streamPort.
-	port, err := peer.Ports(ctx, 1+4*s.Nodes)
+	port, err := freeport.Take(ctx, 1+4*s.Nodes)
 	if err != nil {
 		return err
 	}

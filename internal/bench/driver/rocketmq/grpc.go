@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/internal/base/freeport"
 	"rmq/internal/base/run"
 	"rmq/internal/bench/driver/peer"
 	"rmq/internal/bench/harness"
@@ -49,7 +50,7 @@ func (p apacheProxy) Describe(home string, c results.Cell) results.Target {
 }
 
 func (apacheProxy) Start(ctx context.Context, s *peer.Server) error {
-	port, err := peer.Ports(ctx, 2) // the second one is the proxy's for remoting, which it always opens
+	port, err := freeport.Take(ctx, 2) // the second one is the proxy's for remoting, which it always opens
 	if err != nil {
 		return err
 	}
@@ -74,7 +75,7 @@ func (apacheProxy) Start(ctx context.Context, s *peer.Server) error {
 type oursWithGRPC struct{ Ours }
 
 func (oursWithGRPC) Start(ctx context.Context, s *peer.Server) error {
-	port, err := peer.Ports(ctx, 1)
+	port, err := freeport.Take(ctx, 1)
 	if err != nil {
 		return err
 	}

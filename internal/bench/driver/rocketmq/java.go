@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"rmq/internal/base/freeport"
 	"rmq/internal/bench/driver/exec"
 	"rmq/internal/bench/driver/peer"
 	"rmq/internal/bench/harness"
@@ -106,7 +107,7 @@ func (j *java) Start(ctx context.Context, s *peer.Server) error {
 		return err
 	}
 
-	port, err := peer.Ports(ctx, 1)
+	port, err := freeport.Take(ctx, 1)
 	if err != nil {
 		return err
 	}

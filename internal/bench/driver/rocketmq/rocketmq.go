@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"rmq/internal/base/freeport"
 	"rmq/internal/bench/driver/peer"
 	"rmq/internal/bench/driver/wire"
 	"rmq/internal/bench/harness"
@@ -210,7 +211,7 @@ func (s System) Start(ctx context.Context, srv *peer.Server) error {
 		}
 	case srv.Nodes == 3:
 		// The controller runs inside the name server.
-		port, err := peer.Ports(ctx, 1)
+		port, err := freeport.Take(ctx, 1)
 		if err != nil {
 			return err
 		}
@@ -282,7 +283,7 @@ func apacheJVM(ctx context.Context, srv *peer.Server, heap string, args ...strin
 
 // raft returns the lines that make each broker a member of one group.
 func raft(ctx context.Context, s *peer.Server) (func(i int) []string, error) {
-	first, err := peer.Ports(ctx, s.Nodes)
+	first, err := freeport.Take(ctx, s.Nodes)
 	if err != nil {
 		return nil, err
 	}
@@ -326,7 +327,7 @@ func start(
 ) error {
 	// The name server has the first port. Each broker has four: fast port, (unused), broker, replication.
 	const each = 4
-	first, err := peer.Ports(ctx, 1+each*s.Nodes)
+	first, err := freeport.Take(ctx, 1+each*s.Nodes)
 	if err != nil {
 		return err
 	}

@@ -21,6 +21,7 @@ import (
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/ledger"
+	"rmq/internal/measure/factor"
 	"rmq/internal/measure/results"
 )
 
@@ -130,7 +131,7 @@ func TestBacklogInBucket(t *testing.T) {
 	const backlog = 96 << 20
 	p := plan(t, wire.Driver{BinDir: programs, BrokerConf: []string{"tieredStoreGroupCommitSize=8M"}},
 		results.Cell{Flush: "async", Topics: 1, Producers: 1, Window: 16, Rate: "100", Consumers: 1, Extra: map[string]string{
-			results.FactorTier: results.TierDir, harness.FactorBacklog: results.FormatSize(backlog),
+			results.FactorTier: results.TierDir, harness.FactorBacklog: factor.FormatSize(backlog),
 		}})
 	p.Cells[0].SizeBytes = 64 << 10
 	p.Base.MaxBytes = 2 * backlog
@@ -156,7 +157,7 @@ func TestKilledBroker(t *testing.T) {
 	for _, r := range measured(t, p) {
 		require.True(t, r.Verify.OK(), "%+v", r.Verify)
 		require.Equal(t, r.Verify.Acked, r.Verify.ByQueue)
-		require.True(t, slices.ContainsFunc(r.Phases, func(p results.Phase) bool { return p.Name == harness.PhaseRestart }))
+		require.True(t, slices.ContainsFunc(r.Phases, func(p results.Phase) bool { return p.Name == results.PhaseRestart }))
 	}
 }
 

@@ -2,6 +2,7 @@ package clients
 
 import (
 	"cmp"
+	"strconv"
 	"strings"
 
 	"rmq/internal/broker/core/metrics"
@@ -62,7 +63,7 @@ func (svc *Service) Collect(m metrics.Scrape) {
 		}
 	})
 	for k, n := range consumers {
-		system := metrics.BoolText(names.IsSystemGroup(k.group))
+		system := strconv.FormatBool(names.IsSystemGroup(k.group))
 		m.Gauge(descConsumers, float64(n), k.group, k.language, k.version, k.mode, k.protocol, system)
 	}
 }

@@ -300,11 +300,6 @@ func (m *ConsumerOffsetManager) bump() {
 	m.Saver.Changed()
 }
 
-// Pulled records the offset of a group's next pull.
-func (m *ConsumerOffsetManager) Pulled(group, topic []byte, queueID int32, offset int64) {
-	m.NotePull(group, topic, queueID, offset)
-}
-
 // NotePull implements Pulled, and reports whether the group has committed an offset.
 func (m *ConsumerOffsetManager) NotePull(group, topic []byte, queueID int32, offset int64) (committed bool) {
 	q := m.slot(group, topic, queueID)
@@ -480,13 +475,6 @@ func (m *ConsumerOffsetManager) GroupsOf(topic string) []string {
 	}
 	slices.Sort(out)
 	return out
-}
-
-// RemoveTopic drops all offsets in a topic.
-func (m *ConsumerOffsetManager) RemoveTopic(topic string) {
-	m.RemoveIf(func(g *GroupOffsets) bool {
-		return g.Topic == topic
-	})
 }
 
 // RemoveGroup drops all offsets of a group.

@@ -62,7 +62,7 @@ func TestOffsetsModel(t *testing.T) {
 			},
 			"pull": func(rt *rapid.T) {
 				k, to := key.Draw(rt, "key"), offset.Draw(rt, "offset")
-				m.Offsets.Pulled([]byte(k.group), []byte(k.topic), k.queue, to)
+				m.Offsets.NotePull([]byte(k.group), []byte(k.topic), k.queue, to)
 				model.pulled[k] = to
 			},
 			"reset": func(rt *rapid.T) {
@@ -82,7 +82,7 @@ func TestOffsetsModel(t *testing.T) {
 			"remove": func(rt *rapid.T) {
 				k := key.Draw(rt, "key")
 				if rapid.Bool().Draw(rt, "topic") {
-					m.Offsets.RemoveTopic(k.topic)
+					m.Offsets.RemoveIf(func(g *GroupOffsets) bool { return g.Topic == k.topic })
 					model.removeIf(func(o offsetKey) bool { return o.topic == k.topic })
 					return
 				}
@@ -163,7 +163,7 @@ func TestOffsetsBounds(t *testing.T) {
 	g, topic := []byte("g"), []byte("T")
 	for _, id := range []int32{-1, names.MaxQueueID, 1 << 30} {
 		m.Offsets.Commit(g, topic, id, 1)
-		m.Offsets.Pulled(g, topic, id, 1)
+		m.Offsets.NotePull(g, topic, id, 1)
 		m.Offsets.Reset("g", "T", id, 1)
 		_, ok := m.Offsets.Query(g, topic, id)
 		require.False(t, ok)

@@ -58,7 +58,7 @@ func TestManagersHotPathAllocs(t *testing.T) {
 			panic("not found")
 		}
 		m.Offsets.Commit(group, topic, 3, n)
-		m.Offsets.Pulled(group, topic, 3, n)
+		m.Offsets.NotePull(group, topic, 3, n)
 		m.Offsets.TakeReset(group, topic, 3)
 		m.Offsets.Query(group, topic, 3)
 		m.Stats.Sent(ts, 1, 100, 1)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -14,7 +15,6 @@ import (
 	"rmq/internal/broker/core/env"
 	"rmq/internal/broker/core/feature"
 	"rmq/internal/broker/core/lead"
-	"rmq/internal/broker/core/metrics"
 	"rmq/internal/broker/core/msgstore"
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/reject"
@@ -267,7 +267,7 @@ func (svc *Service) ApplyOrder(table map[string]string) {
 
 // SystemLabel returns the value of is_system for a group in a topic.
 func (svc *Service) SystemLabel(group, topic string) string {
-	return metrics.BoolText(svc.Topics.IsSystem(topic) || names.IsSystemGroup(group))
+	return strconv.FormatBool(svc.Topics.IsSystem(topic) || names.IsSystemGroup(group))
 }
 
 // UsersDigest implements ha.Options.Users.

@@ -2,8 +2,6 @@
 package metrics
 
 import (
-	"strconv"
-
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -59,11 +57,6 @@ func (m Scrape) Gauge(d *prometheus.Desc, v float64, labels ...string) {
 // Counter is like gauge, for a counter.
 func (m Scrape) Counter(d *prometheus.Desc, v int64, labels ...string) {
 	m.Show(prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v), labels...))
-}
-
-// BoolText returns the value of a label.
-func BoolText(v bool) string {
-	return strconv.FormatBool(v)
 }
 
 // AllLabel replaces the names of topics, or of groups, when there are more than MaxSeries of them.

@@ -1,6 +1,7 @@
 package progress
 
 import (
+	"strconv"
 	"sync"
 	"time"
 
@@ -53,7 +54,7 @@ func (svc *Service) Collect(m metrics.Scrape) {
 	}
 
 	for s, l := range lags {
-		retry := metrics.BoolText(names.IsRetryTopic(s.topic))
+		retry := strconv.FormatBool(names.IsRetryTopic(s.topic))
 		system := svc.meta.SystemLabel(s.group, s.topic)
 		labels := []string{s.group, s.topic, retry, system}
 		m.Gauge(descLag, float64(l.behind), labels...)

@@ -211,14 +211,6 @@ func (g *GroupStats) meters(f func(*Meter)) {
 	}
 }
 
-// RemoveTopic forgets a topic.
-func (s *BrokerStats) RemoveTopic(topic string) {
-	s.Topics.Remove(topic)
-	s.RemoveGroups(func(t, _ string) bool {
-		return t == topic
-	})
-}
-
 // RemoveGroup forgets a group.
 func (s *BrokerStats) RemoveGroup(group string) {
 	s.RemoveGroups(func(_, g string) bool {

@@ -62,7 +62,8 @@ func TestStats(t *testing.T) {
 		_, _, _, ok = s.View(missing[0], missing[1])
 		require.False(t, ok, missing)
 	}
-	s.RemoveTopic("T")
+	s.Topics.Remove("T")
+	s.RemoveGroups(func(topic, _ string) bool { return topic == "T" })
 	require.Zero(t, s.Topics.Len()+s.Groups.Len())
 }
 

@@ -2,6 +2,7 @@ package monitor
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -144,7 +145,7 @@ func (svc *Service) collectMessagesIn(m metrics.Scrape) {
 			return true
 		}
 		messageType := admin.MessageTypeOf(svc.Meta.Topics.Get(topic))
-		system := metrics.BoolText(svc.Meta.Topics.IsSystem(topic))
+		system := strconv.FormatBool(svc.Meta.Topics.IsSystem(topic))
 		labels := []string{topic, messageType, system}
 		m.Counter(descMessagesIn, t.Put.Nums(), labels...)
 		m.Counter(descThroughputIn, t.Put.Size(), labels...)
@@ -167,7 +168,7 @@ func (svc *Service) collectMessagesOut(m metrics.Scrape) {
 			return len(dead) < m.MaxSeries
 		})
 		for group, n := range dead {
-			m.Counter(descDLQ, n, group, metrics.AllLabel, metrics.BoolText(names.IsSystemGroup(group)))
+			m.Counter(descDLQ, n, group, metrics.AllLabel, strconv.FormatBool(names.IsSystemGroup(group)))
 		}
 		return
 	}
@@ -176,7 +177,7 @@ func (svc *Service) collectMessagesOut(m metrics.Scrape) {
 	svc.Stats.Groups.Each(func(key string, g *stats.GroupStats) bool {
 		topic, group, _ := strings.Cut(key, names.TopicGroupSeparator)
 		system := svc.Meta.SystemLabel(group, topic)
-		retry := metrics.BoolText(names.IsRetryTopic(topic))
+		retry := strconv.FormatBool(names.IsRetryTopic(topic))
 		m.Counter(descMessagesOut, g.Get.Nums(), topic, group, system, retry)
 		m.Counter(descThroughputOut, g.Get.Size(), topic, group, system, retry)
 		dead := g.DLQ.Nums()
@@ -300,7 +301,7 @@ func (svc *Service) collectReplicas(m metrics.Scrape) {
 	}
 	m.Gauge(descConfirm, float64(svc.lead.Confirmed()))
 	for _, p := range svc.lead.Peers() {
-		m.Gauge(descPeerLag, float64(p.LagBytes), p.ID, metrics.BoolText(p.InSync))
+		m.Gauge(descPeerLag, float64(p.LagBytes), p.ID, strconv.FormatBool(p.InSync))
 		quiet := p.Quiet.Seconds()
 		if p.Quiet < 0 {
 			quiet = -1

@@ -70,14 +70,9 @@ func (t FrameType) maxBody() int {
 	return 0
 }
 
-// Flags of a data frame, or of a bye.
-const (
-	// FlagNeeded: no message is acked without the slave that this frame goes to. True of the moment when it was sent.
-	FlagNeeded = 1 << iota
-	// FlagLease: the master that sends bye does not lead again for [byeLease], unless this slave has greeted it.
-	// Pos then carries the flags of the slave's newest ack, a time on the slave's own clock: see [Service.stamp].
-	FlagLease
-)
+// FlagLease of a bye: the master does not lead again for [byeLease], unless this slave has greeted it. Pos then carries the
+// flags of the slave's newest ack, a time on the slave's own clock: see [Service.stamp]. 1.0 sets the lowest bit, and never reads it.
+const FlagLease = 2
 
 // FlagKeys of a greeting: the master has credentials, and proves itself on request.
 const FlagKeys = 1

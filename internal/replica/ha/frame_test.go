@@ -67,7 +67,7 @@ func TestFrameRefused(t *testing.T) {
 
 // Proves that the documented bytes are those on the wire.
 func TestFrameGolden(t *testing.T) {
-	h := Header{Type: FrameData, Flags: FlagNeeded, Group: 0x1122334455667788, Epoch: 3, Pos: 4096, Confirm: 4000, End: 5000}
+	h := Header{Type: FrameData, Flags: 1, Group: 0x1122334455667788, Epoch: 3, Pos: 4096, Confirm: 4000, End: 5000}
 	want := []byte{
 		'R', 'M', 'Q', 'H', 1, 4, 0, 1, 0x11, 0x22, 0x33, 0x44, 0x55, 0x66, 0x77, 0x88,
 		0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0x10, 0, 0, 0, 0, 0, 0, 0, 0x0F, 0xA0,

@@ -417,13 +417,6 @@ func (g *GroupTransfer) tick(now time.Time) {
 	}
 }
 
-// needed reports whether acks need r: it is in sync, and no more slaves are in sync than an ack needs.
-func (g *GroupTransfer) needed(r *replica) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.sync.Load() && r.inSync && int(g.count.Load()) <= g.need
-}
-
 // expendable reports whether a replica is gone and everything that it had is on our disk as well.
 // start is the first position of the present epoch.
 func (g *GroupTransfer) expendable(id string, start int64) bool {

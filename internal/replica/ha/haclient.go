@@ -518,10 +518,9 @@ func (hc *HAClient) take(ctx context.Context, h Header, body []byte) error {
 	case FrameBye:
 		s.mu.Lock()
 		s.lastSeen = lastSeen{
-			end:    h.End,
-			at:     time.Now(),
-			needed: h.Flags&FlagNeeded != 0,
-			bye:    true,
+			end: h.End,
+			at:  time.Now(),
+			bye: true,
 		}
 		if h.Flags&FlagLease != 0 {
 			// A tenth is left as a margin, because the two nodes measure the lease on different clocks.
@@ -574,9 +573,8 @@ func (hc *HAClient) apply(ctx context.Context, h Header, body []byte) error {
 	now := time.Now()
 	s.mu.Lock()
 	s.lastSeen = lastSeen{
-		end:    h.End,
-		at:     now,
-		needed: h.Flags&FlagNeeded != 0,
+		end: h.End,
+		at:  now,
 	}
 	var err error
 	if s.rec.Lost && h.End == s.Written() && s.Refusal() == nil {

@@ -270,9 +270,6 @@ func (c *peerConn) dataHeader(pos int64) Header {
 		Confirm: s.Visible(),
 		End:     s.Written(),
 	}
-	if s.transfer.needed(c.replica) {
-		h.Flags |= FlagNeeded
-	}
 	c.confirmed.Store(h.Confirm)
 	c.wrote = s.hops.now()
 	return h

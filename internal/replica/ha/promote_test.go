@@ -102,8 +102,8 @@ func TestPromoteSync(t *testing.T) {
 	eventually(t, func() bool {
 		s.s.mu.Lock()
 		defer s.s.mu.Unlock()
-		return s.s.lastSeen.needed
-	}, "told that it is needed")
+		return s.s.lastSeen.end == m.s.Written()
+	}, "it has seen the end of the master's log")
 	m.kill(0)
 	asks(t, s)
 	_, err := s.s.Promote(context.Background(), true)

@@ -100,10 +100,9 @@ type Service struct {
 
 // lastSeen is the state of the master's log, from the last frame that a slave has received.
 type lastSeen struct {
-	end    int64
-	at     time.Time
-	needed bool // nothing was acked without this slave
-	bye    bool // the master has closed in good order at end
+	end int64
+	at  time.Time
+	bye bool // the master has closed in good order at end
 	// lease is the time before which the master does not lead again.
 	lease time.Time
 }

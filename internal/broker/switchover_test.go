@@ -70,7 +70,7 @@ func TestBoundsReachPartner(t *testing.T) {
 	t.Parallel()
 	s := startReplicaSet(t, "pair")
 	connect(t, s.nodes[0]).send("T", 0, "survives")
-	lossAt := clients.BoundsAt(s.nodes[0].store.Max(), s.nodes[0].env.Clock().Add(eventually))
+	lossAt := fmt.Appendf(nil, `[{"until":%q,"pos":%d}]`, time.Now().Add(eventually).Format(time.RFC3339), s.nodes[0].store.Max())
 	require.NoError(t, s.nodes[0].tables.Save(clients.BoundsName, lossAt))
 	master := s.restart(0)
 	awaitInSync(t, master, 1)

@@ -520,8 +520,6 @@ func TestRestore(t *testing.T) {
 				require.NoError(t, err)
 				_, err = restore.Run(t.Context(), restore.Options{Config: all[0].Get()})
 				require.ErrorIs(t, err, storetool.ErrExists)
-				// The other members of a raft group lack this file, and must move consumers back too.
-				require.NoError(t, os.Remove(path.Join(all[0].Get().MetaDir(), "consumerBounds.json")))
 				nodes = startNodes(t, all)
 				return connect(t, nodes[0])
 			}

@@ -121,7 +121,6 @@ func TestTimerRequests(t *testing.T) {
 	p.await("U", 0, 0)
 	waits(t, b, map[string]int64{"T": 1, "U": 2})
 	require.Regexp(t, `"T":\{"count":1,"timeStamp":\d+\}.*"U":\{"count":2`, string(p.ask(request(codec.RequestGetTimerMetrics), nil).Body))
-	require.Contains(t, string(p.ask(with(request(codec.RequestGetTimerCheckPoint), names.ExtForm, names.FormState), nil).Body), `"waiting":{"T":1,"U":2}`)
 	require.Len(t, p.ask(request(codec.RequestGetTimerCheckPoint), nil).Body, 56)
 	text := scraped(b)
 	for _, want := range []string{`rocketmq_timer_message_snapshot{.*timer_bound_s="300"} 3`, `rocketmq_timer_dequeue_lag{.*} 3`, `rocketmq_timing_messages{.*topic="U"} 2`} {

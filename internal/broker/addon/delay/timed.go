@@ -150,10 +150,6 @@ func (svc *Service) rewriteAge() time.Duration {
 
 // timerCheckpoint answers 60, for slaves.
 func (svc *Service) timerCheckpoint(x *rpc.Exchange, _ *rpc.NoHeader) error {
-	if x.Req.GetString(names.ExtForm) == names.FormState {
-		x.Resp.Body = svc.Timer.Doc()
-		return nil
-	}
 	x.Resp.Add(clocks.ExtClock, svc.History.Begin().String())
 	st := svc.Timer.State()
 	x.Resp.Body = st.Checkpoint()

@@ -50,15 +50,8 @@ type takeover struct {
 	Pending bool `json:"pending,omitempty"`
 }
 
-// BoundsAt returns the document [BoundsName] for a log that has lost its messages after pos. It applies to a node that
-// begins to lead until a time.
-func BoundsAt(pos int64, until time.Time) []byte {
-	doc, _ := json.Marshal([]takeover{{Until: until, Pos: pos}}) // it has only a time and a number
-	return doc
-}
-
-// RestoreTime is the time after a restore within which a new leader moves running consumers back to the end of their queues.
-const RestoreTime = time.Hour
+// restoreTime is the time after a restore within which a new leader moves running consumers back to the end of their queues.
+const restoreTime = time.Hour
 
 // restoration is the last restore from a bucket, which every node learns from the log.
 type restoration struct {
@@ -75,7 +68,7 @@ func (svc *Service) Restored(pos int64, at time.Time) {
 	if r.Pos == pos {
 		return
 	}
-	r.takeover = takeover{Until: at.Add(RestoreTime), Pos: pos}
+	r.takeover = takeover{Until: at.Add(restoreTime), Pos: pos}
 	// A member that is elected as soon as it is filled reads its metadata after bind.
 	if now := svc.Clock(); r.bound && now.Before(r.Until) {
 		b := &bounds{until: now.Add(boundTime), takeovers: []takeover{r.takeover}, end: svc.store.EndsAt}

@@ -87,13 +87,6 @@ const (
 	ModesName       = "messageRequestMode" // which consumer groups pop
 )
 
-// ExtForm selects the form of the timer's progress. Our slaves request the whole state. Apache's do not set the field, and get
-// the file timercheck.
-const (
-	ExtForm   = "form"
-	FormState = "state"
-)
-
 // SystemGroups exist from the start, with the default configuration.
 var SystemGroups = []string{
 	ToolsGroup,

@@ -25,8 +25,7 @@ const (
 	tableAsk  = 5  // periods without an answer until the master is looked up at the name servers again
 )
 
-// SlaveTables are the documents that a slave requests from its master. It needs them from an Apache master, which
-// streams only messages, and from a master of an earlier release, whose log has no tables either.
+// SlaveTables are the documents that a slave requests from an Apache master, which streams only messages.
 var SlaveTables = []slaveTable{
 	{
 		name: metadata.TopicsName,
@@ -44,11 +43,7 @@ var SlaveTables = []slaveTable{
 	},
 	{name: clients.OffsetsName, Code: codec.RequestGetAllConsumerOffset},
 	{name: names.DelayOffsetName, Code: codec.RequestGetAllDelayOffset},
-	{
-		name: names.TimerName,
-		Code: codec.RequestGetTimerCheckPoint,
-		form: names.FormState,
-	},
+	{name: names.TimerName, Code: codec.RequestGetTimerCheckPoint},
 	{name: names.ModesName, Code: codec.RequestGetAllMessageRequestMode},
 }
 
@@ -61,8 +56,6 @@ type slaveTable struct {
 	from string // first entry of a part
 	most string // entries in a part
 	size string // entries in the table, in the answer
-
-	form string // which form to request, if there are two
 }
 
 // entriesAtOnce is a number of topics or groups that fits into a frame, even with the longest names.
@@ -70,16 +63,12 @@ const entriesAtOnce = 20_000
 
 // ask reads the table from a master, in parts if it is larger than a frame.
 func (t *slaveTable) ask(ctx context.Context, conn *remoting.Conn) ([]byte, error) {
-	req := codec.NewRequest(t.Code)
-	if t.form != "" {
-		req.Add(names.ExtForm, t.form)
-	}
-	resp, err := conn.Call(ctx, req)
+	resp, err := conn.Call(ctx, codec.NewRequest(t.Code))
 	if err != nil {
 		return nil, err
 	}
 	if resp.Code == int32(protocol.ResponseRequestCodeNotSupported) {
-		return nil, nil // the master is of an earlier release
+		return nil, nil // Apache 4 lacks some tables
 	}
 	if resp.Code != int32(protocol.ResponseSystemError) || t.from == "" {
 		return resp.Body, resp.Err()

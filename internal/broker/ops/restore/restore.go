@@ -16,7 +16,6 @@ import (
 	"rmq/internal/base/vfs"
 	"rmq/internal/broker/addon/tiering"
 	"rmq/internal/broker/addon/tiering/tier"
-	"rmq/internal/broker/core/clients"
 	"rmq/internal/broker/core/conf"
 	"rmq/internal/broker/core/storage"
 	"rmq/internal/broker/core/tablelog"
@@ -201,11 +200,6 @@ func (r *restoration) write(ctx context.Context, h *tier.Head) error {
 		write = r.writeSeed
 	}
 	if err := write(ctx, h, start, records); err != nil {
-		return err
-	}
-	// Brokers of earlier releases do not take the bound from the manifest.
-	files := tables.NewFileMetaLog(r.fs, c.MetaDir(), nil)
-	if err := files.Save(clients.BoundsName, clients.BoundsAt(start, time.Now().Add(clients.RestoreTime))); err != nil {
 		return err
 	}
 	return r.fs.SyncFS(c.StorePathRootDir)

@@ -198,12 +198,6 @@ func (s *Service) State() State {
 	return s.state.clone()
 }
 
-// Doc returns the state for [Service.Adopt] of another node.
-func (s *Service) Doc() []byte {
-	st := s.State()
-	return st.encode()
-}
-
 // Adopt takes over a state that another node has saved, or this one before it started. The state takes effect as soon
 // as the log is as long as it was then.
 func (s *Service) Adopt(doc []byte) error {

@@ -36,7 +36,6 @@ type processQueue struct {
 	lastPull    time.Time // when a pull was last answered
 	lastConsume time.Time // when a handler last got messages, or looked for some
 	lastLock    time.Time // when the broker last granted the lock; zero: not locked
-	lockTries   int64
 }
 
 // slot is one cached message and its progress.
@@ -290,7 +289,6 @@ func (p *processQueue) isDropped() bool {
 func (p *processQueue) setLocked(ok bool, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.lockTries++
 	p.lastLock = time.Time{}
 	if ok {
 		p.lastLock = now
@@ -305,13 +303,6 @@ func (p *processQueue) locked(now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return !p.lastLock.IsZero() && now.Sub(p.lastLock) < lockTrust
-}
-
-// pending returns the number of messages that are waiting or being handled.
-func (p *processQueue) pending() int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.count
 }
 
 // pulled records that a pull was answered.

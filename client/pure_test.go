@@ -470,3 +470,10 @@ func TestProperties(t *testing.T) {
 	require.Equal(t, "a=1\nb=x=y\nc=\n", string(formatProperties(in)))
 	require.Equal(t, in, parseProperties([]byte("#comment\r\na = 1\r\nb=x=y\nc=\nnonsense\n")))
 }
+
+// pending returns the number of messages that are waiting or being handled.
+func (p *processQueue) pending() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.count
+}

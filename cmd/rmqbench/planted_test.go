@@ -19,7 +19,6 @@ import (
 	"rmq/internal/broker"
 	"rmq/internal/broker/core/conf"
 	"rmq/internal/broker/core/msgstore"
-	"rmq/internal/broker/core/rpc"
 	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/drive"
 	"rmq/internal/lab/labtest"
@@ -56,7 +55,7 @@ func plantedBroker() {
 	o := broker.Options{Settings: settings}
 	switch os.Getenv(plantedFault) {
 	case faultLoses:
-		o.Interceptors = []rpc.Interceptor{{Name: faultLoses, Codes: isSend, Before: loseSome()}}
+		o.Intercept = loseSome()
 	case faultEarly, faultHides:
 		o.Open = openEarly
 	case faultLate:
@@ -89,12 +88,10 @@ func awaitStop() {
 	<-stop
 }
 
-func isSend(code codec.RequestCode) bool { return code == codec.RequestSendMessageV2 }
-
 func loseSome() func(*remoting.Conn, *codec.Command) *codec.Command {
 	var sends atomic.Int64
 	return func(_ *remoting.Conn, req *codec.Command) *codec.Command {
-		if sends.Add(1)%lostEvery != 0 {
+		if codec.RequestCode(req.Code) != codec.RequestSendMessageV2 || sends.Add(1)%lostEvery != 0 {
 			return nil
 		}
 		return codec.NewResponse(req, protocol.ResponseSuccess, "")

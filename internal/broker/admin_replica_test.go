@@ -42,7 +42,7 @@ func TestSlaveOfLargeTable(t *testing.T) {
 	}
 	same()
 	require.NoError(t, master.meta.Topics.Put(t.Context(), protocol.NewTopicConfig("late", 4)))
-	_, err = master.meta.Topics.Delete(t.Context(), "other7")
+	_, err = master.meta.Topics.DeleteAll(t.Context(), []string{"other7"}, func() error { return nil })
 	require.NoError(t, err)
 	same()
 	require.NotNil(t, slave.meta.Topics.Get("late"))

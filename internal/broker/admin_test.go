@@ -381,7 +381,7 @@ func TestCleaning(t *testing.T) {
 	p.send("Keep", 0, "x")
 	p.send("Gone", 0, "x")
 	p.dispatched()
-	_, err := p.b.meta.Topics.Delete(t.Context(), "Gone") // its queues are left
+	_, err := p.b.meta.Topics.DeleteAll(t.Context(), []string{"Gone"}, func() error { return nil }) // its queues are left
 	require.NoError(t, err)
 	p.ask(request(codec.RequestCleanUnusedTopic), nil)
 	low, high, _ := p.b.store.QueueRange("Gone", 0)

@@ -172,24 +172,22 @@ func TestBadRequests(t *testing.T) {
 
 // Proves that a fault costs the request that meets it, wherever it is served: the others are answered, and it is counted.
 func TestPanicCostsOneRequest(t *testing.T) {
-	b := startBroker(t, Options{Settings: settings(t, t.TempDir()), Interceptors: []rpc.Interceptor{{
-		Codes: func(code codec.RequestCode) bool { return true },
-		Before: func(_ *remoting.Conn, req *codec.Command) *codec.Command {
-			if req.GetString("fail") != "" {
-				panic("on the reader")
-			}
-			return nil
-		},
-		After: func(_ *remoting.Conn, req, _ *codec.Command) {
-			if req.GetString("failLater") != "" {
-				panic("on a worker")
-			}
-		},
-	}}})
+	b, err := New(Options{Settings: settings(t, t.TempDir()), Intercept: func(_ *remoting.Conn, req *codec.Command) *codec.Command {
+		if req.GetString("fail") != "" {
+			panic("on the reader")
+		}
+		return nil
+	}})
+	require.NoError(t, err)
+	b.mux.Routes.Find(int32(codec.RequestGetBrokerConfig)).Process = func(*remoting.Conn, *codec.Command) *codec.Command {
+		panic("on a worker")
+	}
+	require.NoError(t, b.Start(t.Context()))
+	defer func() { require.NoError(t, stopBroker(b)) }()
 	p := connect(t, b)
 	for i, req := range []*codec.Command{
 		with(sendRequest("T", 0, "x"), "fail", "1"), with(pullRequest("G", "T", 0, 0, "*", 0), "fail", "1"),
-		request(codec.RequestGetBrokerConfig, "failLater", "1"),
+		request(codec.RequestGetBrokerConfig),
 	} {
 		require.Contains(t, p.require(p.call(req), protocol.ResponseSystemError), "hit a bug", fmt.Sprint(i))
 		require.EqualValues(t, i+1, b.mux.Server.Stats().Panics)

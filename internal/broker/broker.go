@@ -70,9 +70,6 @@ type Options struct {
 	Clock        func() time.Time // nil: time.Now
 	// Open opens the storage, which reports changes of its role to events. nil: as configured.
 	Open func(ctx context.Context, o engine.Options, events replication.Events) (msgstore.Backend, error)
-	// Wrap puts a store of the program's own around the one that was opened. The broker keeps all that the
-	// inner one can do beyond [msgstore.Backend]: its flush, its retention pin, its repairs, promotions. It may be nil.
-	Wrap func(s msgstore.Backend) msgstore.Backend
 	// MemoryLimit limits the memory of the process, in bytes; 0: no limit. The lower of it and memoryLimit applies.
 	MemoryLimit int64
 	// Fatal is called once when the store fails for good: the broker stores nothing more until the process is
@@ -81,8 +78,8 @@ type Options struct {
 	// Reconfigured is called with settings that were changed at run time, once they are in force. It must not
 	// block, nor change them. It may be nil.
 	Reconfigured func(c *conf.Config)
-	// Interceptors run before the processors, in this order.
-	Interceptors []rpc.Interceptor
+	// Intercept sees each admitted request on its reader, and may respond in place of the broker. For tests.
+	Intercept rpc.Processor
 
 	coreOnly bool // no add-ons, for the tests that show that the core needs none
 }
@@ -161,7 +158,7 @@ func assemble(o Options) *Broker {
 	s := msgstore.New(e, l)
 	b := &Broker{o: o, env: e, lead: l, store: s, mux: rpc.New(e, l, s), tables: tables.New(e, l, s, o.Meta)}
 	changes := reconfig.Options{ConfigFile: o.ConfigFile, KeepChanges: o.KeepChanges, Reconfigured: o.Reconfigured}
-	opening := storage.Options{Open: o.Open, Wrap: o.Wrap, GatesOff: o.GatesOff, Arrive: b.arrive, Yield: b.yieldHolding}
+	opening := storage.Options{Open: o.Open, GatesOff: o.GatesOff, Arrive: b.arrive, Yield: b.yieldHolding}
 
 	b.meta = add(b, metadata.New(e, l, s, b.tables))
 	b.register = add(b, register.New(e, l, b.meta))
@@ -190,7 +187,6 @@ func assemble(o Options) *Broker {
 		Slave:    b.slave,
 		Progress: b.progress,
 		Reconfig: b.reconfig,
-		Storage:  b.storage,
 
 		AllConditions: b.conditions,
 		DescribeAll:   b.describe,
@@ -318,9 +314,7 @@ func (b *Broker) load(ctx context.Context) error {
 	close(b.env.Loaded)
 
 	b.mux.SizeExecutors(b.env.Conf())
-	for _, i := range b.o.Interceptors {
-		b.mux.Intercept(i)
-	}
+	b.mux.Intercept = b.o.Intercept
 	return nil
 }
 

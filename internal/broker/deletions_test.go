@@ -179,7 +179,7 @@ func TestLostTopicKeepsMessages(t *testing.T) {
 	t.Parallel()
 	b, p := startSmall(t)
 	p.recreateT()
-	_, err := b.meta.Topics.Delete(t.Context(), "T")
+	_, err := b.meta.Topics.DeleteAll(t.Context(), []string{"T"}, func() error { return nil })
 	require.NoError(t, err)
 	p.ask(topicRequest("T"), nil)
 	require.Equal(t, []string{"new"}, p.pull("G", "T", 0, 3, "*", 0).bodies())

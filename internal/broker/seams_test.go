@@ -38,24 +38,14 @@ func TestWrappedStore(t *testing.T) {
 		}
 		return opaque{replication.NewPlain(s, events)}, nil
 	}
-	for name, o := range map[string]Options{
-		"Open": {Open: open},
-		"Wrap": {Wrap: func(s msgstore.Backend) msgstore.Backend { return opaque{s} }},
-	} {
-		t.Run(name, func(t *testing.T) {
-			o.FS = vfstest.NewHeap()
-			o.Settings = settings(t, "/store", "flushDiskType=ASYNC_FLUSH",
-				"flushIntervalCommitLog=3600000", "flushCommitLogThoroughInterval=3600000")
-			b := startBroker(t, o)
-			require.IsType(t, opaque{}, b.store.Backend)
-			require.Equal(t, o.Wrap != nil, b.lead.Can.Promoter != nil, "a configured log can be promoted")
+	keys := settings(t, "/store", "flushDiskType=ASYNC_FLUSH", "flushIntervalCommitLog=3600000", "flushCommitLogThoroughInterval=3600000")
+	b := startBroker(t, Options{Open: open, FS: vfstest.NewHeap(), Settings: keys})
+	require.IsType(t, opaque{}, b.store.Backend)
 
-			p := connect(t, b)
-			p.send("T", 0, "a")
-			p.dispatched()
-			sent := b.store.Max()
-			p.require(p.call(topicRequest("Confirmed")), protocol.ResponseSuccess)
-			require.Greater(t, b.store.Stats().Flushed, sent)
-		})
-	}
+	p := connect(t, b)
+	p.send("T", 0, "a")
+	p.dispatched()
+	sent := b.store.Max()
+	p.require(p.call(topicRequest("Confirmed")), protocol.ResponseSuccess)
+	require.Greater(t, b.store.Stats().Flushed, sent)
 }

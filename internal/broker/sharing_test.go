@@ -14,6 +14,7 @@ import (
 	"rmq/internal/broker/core/msgstore"
 	"rmq/internal/wire/codec"
 	"rmq/remoting/protocol"
+	"rmq/replication"
 )
 
 // heldAcks is a store that acknowledges nothing while hold is locked, like one whose slave has paused.
@@ -44,7 +45,11 @@ func TestFloodRejectsOnlyItself(t *testing.T) {
 			var hold sync.RWMutex
 			b := startBroker(t, Options{
 				Settings: settings(t, t.TempDir(), "sendThreadPoolQueueCapacity=40", "syncFlushTimeout=60000", "slaveTimeout=60000"),
-				Wrap:     func(s msgstore.Backend) msgstore.Backend { return heldAcks{s, &hold} },
+				Open: func(ctx context.Context, o engine.Options, events replication.Events) (msgstore.Backend, error) {
+					s, err := engine.Open(ctx, o)
+					require.NoError(t, err)
+					return heldAcks{replication.NewPlain(s, events), &hold}, nil
+				},
 			})
 			shared := connect(t, b)
 			shared.send("T", 0, "first")

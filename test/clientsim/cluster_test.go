@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"rmq/client"
-	"rmq/internal/broker/core/rpc"
 	"rmq/internal/lab/memnet"
 	"rmq/internal/lab/sim"
 	"rmq/internal/lab/virtual"
@@ -88,18 +87,14 @@ func (c *cluster) addBroker(mode string) *node {
 	}
 	machines, err := sim.New(forever, spec)
 	must(err)
-	count := rpc.Interceptor{
-		Name: "count sends",
-		Codes: func(code codec.RequestCode) bool {
-			return code == codec.RequestSendMessageV2 || code == codec.RequestSendBatchMessage
-		},
-		Before: func(*remoting.Conn, *codec.Command) *codec.Command {
+	count := func(_ *remoting.Conn, req *codec.Command) *codec.Command {
+		if code := codec.RequestCode(req.Code); code == codec.RequestSendMessageV2 || code == codec.RequestSendBatchMessage {
 			c.sendRequests.Add(1)
-			return nil
-		},
+		}
+		return nil
 	}
 	for _, m := range machines.Nodes {
-		m.Options.Interceptors = []rpc.Interceptor{count}
+		m.Options.Intercept = count
 	}
 	must(machines.Launch(forever))
 	n := &node{Cluster: machines, c: c, name: spec.Name}

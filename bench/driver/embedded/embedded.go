@@ -81,8 +81,6 @@ func (d Driver) Open(ctx context.Context, c harness.Config) (harness.Session, er
 		opts:   o,
 		times:  times,
 		placed: placements{workers: int64(c.Workers)},
-		topics: c.Topics,
-		queues: c.Cell.Queues,
 		replay: c.Cell.Extra[factor.Replay] != "",
 	}
 	if modes.Named(c.Cell.Repl).Replicated() {
@@ -116,8 +114,6 @@ func listener(event func(kind, detail string, took time.Duration)) engine.EventL
 // session implements [harness.Session].
 type session struct {
 	opts   engine.Options
-	topics []string
-	queues int
 	replay bool
 	log    log           // where messages go
 	store  *engine.Store // the log's store; with replicas nil until Verify opens the leader's copy

@@ -149,13 +149,6 @@ func (a *Allocator) FilledBytes() int64 {
 	return a.filled.Load()
 }
 
-// Err returns the error of the last attempt to make a file, or nil if that succeeded.
-func (a *Allocator) Err() error {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.err
-}
-
 // change runs f under a.mu, and wakes all waiters.
 func (a *Allocator) change(f func()) {
 	a.mu.Lock()

@@ -152,7 +152,7 @@ func TestDiskFull(t *testing.T) {
 	require.Error(t, <-heard)
 	require.NoError(t, a.Await(t.Context(), 0, false), "the next try succeeds")
 	require.NoError(t, <-heard)
-	require.NoError(t, a.Err())
+	a.change(func() { require.NoError(t, a.err) })
 }
 
 // Proves that a file which cannot fit is not attempted, since the attempt would take the space of smaller files.

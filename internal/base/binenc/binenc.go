@@ -26,9 +26,6 @@ func NewReader(b []byte) Reader { return Reader{b: b} }
 // Err is [io.ErrUnexpectedEOF] once a read went past the end, else nil.
 func (r *Reader) Err() error { return r.err }
 
-// Offset returns how many bytes were read.
-func (r *Reader) Offset() int { return r.off }
-
 // Rest returns the unread bytes.
 func (r *Reader) Rest() []byte { return r.b[r.off:] }
 
@@ -68,9 +65,6 @@ func (r *Reader) U32() uint32 {
 	}
 	return 0
 }
-
-// I16 reads a signed 16-bit number.
-func (r *Reader) I16() int16 { return int16(r.U16()) }
 
 // I32 reads a signed 32-bit number.
 func (r *Reader) I32() int32 { return int32(r.U32()) }

@@ -14,17 +14,17 @@ import (
 func TestReader(t *testing.T) {
 	r := NewReader([]byte{1, 0xff, 0xfe, 0, 0, 1, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 'a', 'b', 'c'})
 	require.EqualValues(t, 1, r.U8())
-	require.EqualValues(t, -2, r.I16())
+	require.EqualValues(t, -2, int16(r.U16()))
 	require.EqualValues(t, 256, r.U32())
 	require.EqualValues(t, -1, r.I64())
-	require.Equal(t, 15, r.Offset())
+	require.Equal(t, 15, r.off)
 	require.Equal(t, "ab", string(r.Bytes(2)))
 	require.Equal(t, "c", string(r.Rest()))
 	require.NoError(t, r.Err())
 	require.Zero(t, r.U16())
 	require.ErrorIs(t, r.Err(), io.ErrUnexpectedEOF)
 	require.Zero(t, r.U8(), "one byte is left, but the error stands")
-	require.Equal(t, 17, r.Offset())
+	require.Equal(t, 17, r.off)
 	r = NewReader(nil)
 	require.Nil(t, r.Bytes(-1))
 	require.Error(t, r.Err())
@@ -53,12 +53,12 @@ func FuzzReader(f *testing.F) {
 		r := NewReader(b)
 		var read []byte
 		for _, op := range ops {
-			before := r.Offset()
+			before := r.off
 			switch op % 6 {
 			case 0:
 				r.U8()
 			case 1:
-				r.I16()
+				r.U16()
 			case 2:
 				r.I32()
 			case 3:
@@ -68,10 +68,10 @@ func FuzzReader(f *testing.F) {
 			case 5:
 				r.Bytes(int(int8(op)) / 3)
 			}
-			if r.Offset() < before || r.Offset() > len(b) || r.Err() != nil && r.Offset() != before {
-				t.Fatalf("offset %d after %d, error %v", r.Offset(), before, r.Err())
+			if r.off < before || r.off > len(b) || r.Err() != nil && r.off != before {
+				t.Fatalf("offset %d after %d, error %v", r.off, before, r.Err())
 			}
-			read = append(read, b[before:r.Offset()]...)
+			read = append(read, b[before:r.off]...)
 		}
 		if !bytes.Equal(append(read, r.Rest()...), b) {
 			t.Fatal("what was read and what is left are not the input")

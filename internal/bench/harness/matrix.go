@@ -441,9 +441,8 @@ func (r *matrixRun) takeProbe(ctx context.Context, dir string) (results.Probe, e
 	began := time.Now()
 	progress := func(step string, i, n int) {
 		r.p.Progress(Progress{
-			Phase:   "probe",
-			Detail:  fmt.Sprintf("%s (%d of %d)", step, i+1, n),
-			Elapsed: time.Since(r.began),
+			Phase:  "probe",
+			Detail: fmt.Sprintf("%s (%d of %d)", step, i+1, n),
 		})
 	}
 	probe, err := r.p.Probe(ctx, dir, progress)
@@ -460,7 +459,7 @@ func (r *matrixRun) takeProbe(ctx context.Context, dir string) (results.Probe, e
 // probeAgain measures how far the machine has drifted since the start. If the run exceeded a limit, it probes all
 // limits again: something has disturbed the first probe.
 func (r *matrixRun) probeAgain(ctx context.Context) error {
-	r.p.Progress(Progress{Phase: "drift", Elapsed: time.Since(r.began)})
+	r.p.Progress(Progress{Phase: "drift"})
 	run, err := r.store.Load()
 	if err != nil {
 		return err

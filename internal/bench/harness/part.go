@@ -332,7 +332,6 @@ func (p *partRun) tell(rate, p99 float64) {
 		Phase:    phase,
 		RatePerS: rate,
 		P99US:    p99,
-		Elapsed:  time.Duration(p.clock.now()),
 	})
 }
 
@@ -353,7 +352,6 @@ func (p *partRun) finished() Progress {
 		OfferedPerS:    float64(p.all.counts.Due) / dur,
 		Part:           p.part,
 		Phase:          PhaseMeasured,
-		Elapsed:        time.Duration(p.clock.now()),
 		RatePerS:       float64(p.all.inWindow) / dur,
 		P99US:          us(p.all.resp.ValueAtPercentile(99)),
 	}

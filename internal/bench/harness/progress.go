@@ -33,6 +33,5 @@ type Progress struct {
 	P99US         float64
 	// NeighbourP99US is the p99 of the modest producer, with PhaseMeasured; nil without one.
 	NeighbourP99US *float64
-	Elapsed        time.Duration // of the part
 	ETA            time.Duration // of the run; 0: not known yet
 }

@@ -128,3 +128,8 @@ func unpairedRatio(a, b []float64, band float64) Ratio {
 	}
 	return ratioOf(verdict.Rule{Band: band}.Unpaired(la, lb), false, band)
 }
+
+// Contains reports whether the interval is known and includes v.
+func (i Interval) Contains(v float64) bool {
+	return i.Known && i.Lo <= v && v <= i.Hi
+}

@@ -470,7 +470,6 @@ const (
 	BottleneckReplica   Bottleneck = "replica" // acks wait for another node for most of their time
 	BottleneckOthers    Bottleneck = "other processes"
 	BottleneckUnknown   Bottleneck = "unknown" // nothing that was measured shows one
-	BottleneckLock      Bottleneck = "lock"    // the word for unknown in runs of 0.1.0
 	BottleneckWindow    Bottleneck = "window"
 	BottleneckLinger    Bottleneck = "linger" // the client's wait for more messages
 	BottleneckNone      Bottleneck = "none"   // an open loop that kept its schedule, or no evidence

@@ -64,11 +64,6 @@ type Interval struct {
 	Known bool    `json:"known"`
 }
 
-// Contains reports whether the interval is known and includes v.
-func (i Interval) Contains(v float64) bool {
-	return i.Known && i.Lo <= v && v <= i.Hi
-}
-
 // medianInterval reaches from the k-th value from below to the k-th from above. The true median is outside when fewer
 // than k values fall on one side of it, as in tosses of a coin. This needs no assumption about the distribution.
 func medianInterval(xs []float64) Interval {

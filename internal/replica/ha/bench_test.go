@@ -44,7 +44,8 @@ func benchPair(b *testing.B, mode replication.Mode, flush engine.FlushMode, vect
 			free <- a
 		}}
 	}
-	before := m.s.Hops()
+	before := map[string]status.Hop{}
+	m.s.Hops().Each(func(name string, h status.Hop) { before[name] = h })
 	b.SetBytes(int64(len(rec)))
 	b.ReportAllocs()
 	b.ResetTimer()
@@ -66,7 +67,7 @@ func benchPair(b *testing.B, mode replication.Mode, flush engine.FlushMode, vect
 	if err := failed.Load(); err != nil {
 		b.Fatal(*err)
 	}
-	m.s.Hops().Sub(before).Each(func(name string, h status.Hop) {
-		b.ReportMetric(float64(h.Mean().Microseconds()), name+"-µs")
+	m.s.Hops().Each(func(name string, h status.Hop) {
+		b.ReportMetric(float64(h.Nanos-before[name].Nanos)/1e3/float64(max(h.Count-before[name].Count, 1)), name+"-µs")
 	})
 }

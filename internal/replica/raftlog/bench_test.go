@@ -40,7 +40,8 @@ func benchCluster(b *testing.B, flush engine.FlushMode, vector int) {
 		}
 		free <- a
 	}
-	before := lead.Hops()
+	before := map[string]status.Hop{}
+	lead.Hops().Each(func(name string, h status.Hop) { before[name] = h })
 	b.SetBytes(1024)
 	b.ReportAllocs()
 	b.ResetTimer()
@@ -61,8 +62,8 @@ func benchCluster(b *testing.B, flush engine.FlushMode, vector int) {
 	if err, ok := failed.Load("error"); ok {
 		b.Fatal(err)
 	}
-	lead.Hops().Sub(before).Each(func(name string, h status.Hop) {
-		b.ReportMetric(float64(h.Mean().Microseconds()), name+"-µs")
+	lead.Hops().Each(func(name string, h status.Hop) {
+		b.ReportMetric(float64(h.Nanos-before[name].Nanos)/1e3/float64(max(h.Count-before[name].Count, 1)), name+"-µs")
 	})
 }
 

@@ -140,17 +140,10 @@ func (n *Node) AddPeer(_ context.Context, id, addr string) error {
 
 // PromotePeer implements [control.Group]. It refuses a peer that lags by more than the window.
 func (n *Node) PromotePeer(_ context.Context, id string) error {
-	t := n.prop.current()
-	if t == nil {
-		return n.notLeader()
-	}
-	n.changing.Lock()
-	defer n.changing.Unlock()
+	return n.changeMember(id, n.promote)
+}
 
-	s, err := t.member(id)
-	if err != nil {
-		return err
-	}
+func (n *Node) promote(t *tenure, s raft.Server) error {
 	if s.Suffrage == raft.Voter {
 		return nil
 	}
@@ -169,6 +162,11 @@ func (n *Node) PromotePeer(_ context.Context, id string) error {
 
 // RemovePeer implements [control.Group].
 func (n *Node) RemovePeer(_ context.Context, id string) error {
+	return n.changeMember(id, func(t *tenure, s raft.Server) error { return n.change(t, raft.RemoveServer, s.ID, "") })
+}
+
+// changeMember calls f with a member, while this node leads and makes no other change.
+func (n *Node) changeMember(id string, f func(t *tenure, s raft.Server) error) error {
 	t := n.prop.current()
 	if t == nil {
 		return n.notLeader()
@@ -180,7 +178,7 @@ func (n *Node) RemovePeer(_ context.Context, id string) error {
 	if err != nil {
 		return err
 	}
-	return n.change(t, raft.RemoveServer, s.ID, "")
+	return f(t, s)
 }
 
 // member finds a member by its id, with or without incarnation.

@@ -66,17 +66,6 @@ func (t *HopTimer) read() Hop {
 	}
 }
 
-// Sub returns the difference between this snapshot and an earlier one.
-func (h Hops) Sub(earlier Hops) Hops {
-	out := h
-	for i, e := range earlier.list() {
-		at := out.list()[i]
-		at.hop.Count -= e.hop.Count
-		at.hop.Nanos -= e.hop.Nanos
-	}
-	return out
-}
-
 // Each calls f with every hop that was timed, in the order in which an append takes them.
 func (h Hops) Each(f func(name string, hop Hop)) {
 	for _, x := range h.list() {
@@ -101,12 +90,4 @@ func (h *Hops) list() []namedHop {
 		{"remoteFlush", &h.RemoteFlush},
 		{"ack", &h.Ack},
 	}
-}
-
-// Mean returns the mean wait, or 0 if there was none.
-func (h Hop) Mean() time.Duration {
-	if h.Count == 0 {
-		return 0
-	}
-	return time.Duration(h.Nanos / h.Count)
 }

@@ -36,20 +36,17 @@ func TestInfoIsReadBack(t *testing.T) {
 	require.True(t, ok)
 	require.Equal(t, l.status, s)
 	require.Equal(t, l.Hops(), h)
-	require.Equal(t, 2*time.Millisecond, h.Send.Mean())
+	require.Equal(t, status.Hop{Count: 2, Nanos: int64(4 * time.Millisecond)}, h.Send)
 	_, _, ok = status.ParseInfo(map[string]string{"brokerVersionDesc": "V5_4_0"})
 	require.False(t, ok)
 }
 
-// Proves that the hops between two looks are told apart from those before, and those never taken left out.
-func TestHopsBetween(t *testing.T) {
+// Proves that hops which were never taken are left out.
+func TestHopsTaken(t *testing.T) {
 	var timers status.HopTimers
-	timers.Append.Add(time.Second)
-	before := timers.Hops()
-	timers.Append.Add(2 * time.Second)
 	timers.Ack.Add(time.Second)
-	names := map[string]time.Duration{}
-	timers.Hops().Sub(before).Each(func(name string, h status.Hop) { names[name] = h.Mean() })
-	require.Equal(t, map[string]time.Duration{"append": 2 * time.Second, "ack": time.Second}, names)
-	require.Zero(t, status.Hop{}.Mean())
+	timers.Append.Add(time.Second)
+	var names []string
+	timers.Hops().Each(func(name string, _ status.Hop) { names = append(names, name) })
+	require.Equal(t, []string{"append", "ack"}, names)
 }

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
-	"sync/atomic"
 
 	"rmq/internal/base/host"
 )
@@ -54,14 +53,6 @@ func (l *Log) SetLevel(level string) {
 	l.level.Set(v)
 }
 
-// Lost counts lines that the file did not take, as on a full disk.
-func (l *Log) Lost() int64 {
-	if l.file == nil {
-		return 0
-	}
-	return l.file.lost.Load()
-}
-
 // Reopen continues in a new file of the same name, after the old one was moved away.
 func (l *Log) Reopen() error {
 	if l.file == nil {
@@ -83,7 +74,6 @@ type rotatedFile struct {
 	name string
 	max  int64 // bytes of one file
 	keep int   // older files
-	lost atomic.Int64
 
 	mu   sync.Mutex
 	f    *os.File
@@ -112,12 +102,11 @@ func (r *rotatedFile) open() error {
 	return nil
 }
 
-// Write takes one line. A line that cannot be written is lost and counted; the process goes on.
+// Write takes one line. A line that cannot be written is lost; the process goes on.
 func (r *rotatedFile) Write(line []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.f == nil {
-		r.lost.Add(1)
 		return 0, fs.ErrClosed
 	}
 	if r.size > 0 && r.size+int64(len(line)) > r.max {
@@ -125,9 +114,6 @@ func (r *rotatedFile) Write(line []byte) (int, error) {
 	}
 	n, err := r.f.Write(line)
 	r.size += int64(n)
-	if err != nil {
-		r.lost.Add(1)
-	}
 	return n, err
 }
 

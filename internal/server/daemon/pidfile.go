@@ -167,9 +167,6 @@ func (p *PIDFile) AddHTTP(addr net.Addr) error {
 	return err
 }
 
-// Path is the name of the file.
-func (p *PIDFile) Path() string { return p.path }
-
 // Remove takes the file away. It is the last thing that a process does.
 func (p *PIDFile) Remove() error {
 	return errors.Join(os.Remove(p.path), p.f.Close())

@@ -92,7 +92,7 @@ func TestSignFrame(t *testing.T) {
 			byKey := func(a, b codec.Field) int { return bytes.Compare(a.Key, b.Key) }
 			slices.SortFunc(req.Ext, byKey)
 			slices.SortFunc(got.Ext, byKey)
-			require.True(t, req.Equal(&got), "%v %v: %s", encoding, fields, frame)
+			require.Equal(t, codec.AppendCommand(nil, req), codec.AppendCommand(nil, &got), "%v %v: %s", encoding, fields, frame)
 		}
 	}
 }

@@ -1,7 +1,6 @@
 package codec
 
 import (
-	"bytes"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -296,20 +295,4 @@ func (c *Command) field(at, mid int) {
 		Key:   c.scratch[at:mid:mid],
 		Value: c.scratch[mid:end:end],
 	})
-}
-
-// Equal reports whether two commands carry the same, ext fields in the same order.
-func (c *Command) Equal(d *Command) bool {
-	sameField := func(a, b Field) bool {
-		return bytes.Equal(a.Key, b.Key) && bytes.Equal(a.Value, b.Value)
-	}
-	return c.Code == d.Code &&
-		c.Language == d.Language &&
-		c.Version == d.Version &&
-		c.Opaque == d.Opaque &&
-		c.Flag == d.Flag &&
-		c.Serialize == d.Serialize &&
-		bytes.Equal(c.Remark, d.Remark) &&
-		bytes.Equal(c.Body, d.Body) &&
-		slices.EqualFunc(c.Ext, d.Ext, sameField)
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
+	"slices"
 	"strings"
 	"testing"
 
@@ -439,4 +440,20 @@ func TestHotPathAllocations(t *testing.T) {
 			out = AppendCommand(out[:0], &c)
 		}), s)
 	}
+}
+
+// Equal reports whether two commands carry the same, ext fields in the same order.
+func (c *Command) Equal(d *Command) bool {
+	sameField := func(a, b Field) bool {
+		return bytes.Equal(a.Key, b.Key) && bytes.Equal(a.Value, b.Value)
+	}
+	return c.Code == d.Code &&
+		c.Language == d.Language &&
+		c.Version == d.Version &&
+		c.Opaque == d.Opaque &&
+		c.Flag == d.Flag &&
+		c.Serialize == d.Serialize &&
+		bytes.Equal(c.Remark, d.Remark) &&
+		bytes.Equal(c.Body, d.Body) &&
+		slices.EqualFunc(c.Ext, d.Ext, sameField)
 }

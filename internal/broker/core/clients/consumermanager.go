@@ -27,8 +27,6 @@ type clientConn interface {
 	// Call sends a request and waits for the answer.
 	Call(ctx context.Context, req *codec.Command) (*codec.Command, error)
 	Close() error
-	// Done is closed when the connection is.
-	Done() <-chan struct{}
 }
 
 // ClientChannel is one client on one connection (org.apache.rocketmq.broker.client.ClientChannelInfo).

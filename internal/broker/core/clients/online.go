@@ -58,8 +58,6 @@ func (*absent) Call(context.Context, *codec.Command) (*codec.Command, error) {
 
 func (*absent) Close() error { return nil }
 
-func (*absent) Done() <-chan struct{} { return nil }
-
 // absent reports whether c is only the placeholder of a member from before a restart.
 func (c *ClientChannel) absent() bool {
 	_, yes := c.Conn.(*absent)

@@ -43,35 +43,27 @@ type Abilities struct {
 	}
 }
 
-// abilitiesOf takes each ability from the first of the layers that has it, so that a wrapper of a log cannot hide one.
-func abilitiesOf(layers ...any) (can Abilities) {
-	find(&can.Promoter, layers)
-	find(&can.Impaired, layers)
-	find(&can.Decliner, layers)
-	find(&can.Abdicator, layers)
-	find(&can.Group, layers)
-	find(&can.Chronicle, layers)
-	find(&can.Roles, layers)
-	find(&can.Gaps, layers)
-	find(&can.Checker, layers)
-	find(&can.Timeouts, layers)
-	find(&can.Slaves, layers)
-	find(&can.Mixed, layers)
-	find(&can.Switcher, layers)
-	find(&can.Orders, layers)
-	find(&can.Pair, layers)
+func abilitiesOf(log replication.Log) (can Abilities) {
+	find(&can.Promoter, log)
+	find(&can.Impaired, log)
+	find(&can.Decliner, log)
+	find(&can.Abdicator, log)
+	find(&can.Group, log)
+	find(&can.Chronicle, log)
+	find(&can.Roles, log)
+	find(&can.Gaps, log)
+	find(&can.Checker, log)
+	find(&can.Timeouts, log)
+	find(&can.Slaves, log)
+	find(&can.Mixed, log)
+	find(&can.Switcher, log)
+	find(&can.Orders, log)
+	find(&can.Pair, log)
 	return can
 }
 
-// find sets *ability to the first of the layers that has it.
-func find[T any](ability *T, layers []any) {
-	for _, l := range layers {
-		if found, ok := l.(T); ok {
-			*ability = found
-			return
-		}
-	}
-}
+// find sets *ability to log, if log has it.
+func find[T any](ability *T, log replication.Log) { *ability, _ = log.(T) }
 
 // InPair reports whether this node is a master or a slave, with or without a partner.
 func (l *Lead) InPair() bool {

@@ -59,10 +59,10 @@ func New(e *env.Env) *Lead {
 	}
 }
 
-// Attach gives the node its log. inner is the log that it wraps, or the same.
-func (l *Lead) Attach(log, inner replication.Log) {
+// Attach gives the node its log.
+func (l *Lead) Attach(log replication.Log) {
 	l.log = log
-	l.Can = abilitiesOf(log, inner)
+	l.Can = abilitiesOf(log)
 	first := l.LogRole()
 
 	// The log reports on other goroutines, so a newer role may be here already.

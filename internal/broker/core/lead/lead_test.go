@@ -35,7 +35,7 @@ func newLead(t *testing.T) (*Lead, *scriptedLog) {
 		require.NoError(t, e.Tasks.Wait())
 	})
 	l, log := New(e), &scriptedLog{status: leaderIn(1)}
-	l.Attach(log, log)
+	l.Attach(log)
 	return l, log
 }
 

@@ -448,11 +448,6 @@ func (m *TopicConfigManager) ApplyOrder(table map[string]string) {
 	}
 }
 
-// Delete removes a topic from this table, and reports whether it was there. Its messages stay readable.
-func (m *TopicConfigManager) Delete(ctx context.Context, topic string) (bool, error) {
-	return m.DeleteAll(ctx, []string{topic}, func() error { return nil })
-}
-
 // LargeTopicTable is the number of topics up to which a table is registered whole after each deletion.
 const LargeTopicTable = 1000
 

@@ -157,10 +157,10 @@ func TestTopicPutAndDelete(t *testing.T) {
 	c.WriteQueueNums = 2
 	step(3, m.Topics.Put(t.Context(), &c))
 	require.Equal(t, c, *m.Topics.GetBytes([]byte("T")))
-	had, err := m.Topics.Delete(t.Context(), "T")
+	had, err := m.Topics.DeleteAll(t.Context(), []string{"T"}, func() error { return nil })
 	require.True(t, had)
 	step(4, err)
-	had, err = m.Topics.Delete(t.Context(), "T")
+	had, err = m.Topics.DeleteAll(t.Context(), []string{"T"}, func() error { return nil })
 	require.False(t, had)
 	step(4, err)
 	require.Nil(t, m.Topics.Get("T"))

@@ -8,6 +8,6 @@
 //		the state of a connection, with a slot for each feature; the rights of its user; whether a stop waits for it
 //	exchange leaderonly forward current rights
 //		a processor from a typed function; requests that need the leader, or current queues; rights of several resources
-//	interceptor muxmetrics
-//		hooks of embedding programs; metrics
+//	muxmetrics
+//		metrics
 package rpc

@@ -25,6 +25,7 @@ type Mux struct {
 	Routes    routes
 	Executors [families]*executor
 	Server    *remoting.Server // nil until the ports are open
+	Intercept Processor        // see broker.Options
 
 	second  atomic.Int64 // a coarse clock for requests, see clientuse.go
 	born    time.Time
@@ -62,10 +63,6 @@ type Route struct {
 	slowly  bool // not served on the fast port
 	Right   acl.Right
 	latency rpcLatency
-
-	// The hooks of the interceptors, in the order in which they run.
-	before []func(c *remoting.Conn, req *codec.Command) *codec.Command
-	after  []func(c *remoting.Conn, req, resp *codec.Command)
 }
 
 // commonCodes is the number of request codes that routes finds by index rather than in a map.
@@ -157,21 +154,6 @@ func (mux *Mux) ReadsAtOffset(code codec.RequestCode) {
 	mux.Routes.Find(int32(code)).byPos = true
 }
 
-// Intercept attaches an interceptor to the routes that it selects. Interceptors run in the order of these calls.
-func (mux *Mux) Intercept(i Interceptor) {
-	mux.Routes.Each(func(code codec.RequestCode, r *Route) {
-		if !i.Codes(code) {
-			return
-		}
-		if i.Before != nil {
-			r.before = append(r.before, i.Before)
-		}
-		if i.After != nil {
-			r.after = append(r.after, i.After)
-		}
-	})
-}
-
 // NotSupported is the remark for a code that is not served, in the words of Apache.
 func NotSupported(code int32) string {
 	return fmt.Sprintf(" request type %d not supported", code)
@@ -192,9 +174,6 @@ func (r *Route) run(
 	resp := r.Process(c, req)
 	if resp != nil {
 		r.latency.add(protocol.ResponseCode(resp.Code), time.Since(began))
-	}
-	for _, after := range r.after {
-		after(c, req, resp)
 	}
 	if audit != nil {
 		audit(resp)
@@ -294,8 +273,8 @@ func (mux *Mux) RouteOf(cs *Conn, req *codec.Command) *Route {
 func (mux *Mux) Dispatch(cs *Conn, r *Route, req *codec.Command) {
 	mux.noteUse(cs, r, req)
 	c := cs.Wire
-	for _, before := range r.before {
-		if resp := before(c, req); resp != nil {
+	if mux.Intercept != nil {
+		if resp := mux.Intercept(c, req); resp != nil {
 			c.Reply(req, resp)
 			return
 		}
@@ -306,8 +285,7 @@ func (mux *Mux) Dispatch(cs *Conn, r *Route, req *codec.Command) {
 		r.Hot(cs, req)
 	case r.Family == familyReader:
 		r.run(c, req, time.Now(), nil)
-	case r.now != nil && len(r.after) == 0 && r.now(c, req):
-		// r.now has answered. It would bypass the After interceptors, so it is not tried if there are any.
+	case r.now != nil && r.now(c, req): // it has answered
 	default:
 		e := mux.Executors[r.Family]
 		if r.byPos && mux.store.Tier != nil {

@@ -27,10 +27,9 @@ import (
 	"rmq/replication"
 )
 
-// Options say how a store is opened, and where its events go. See [broker.Options] for the first three.
+// Options say how a store is opened, and where its events go. See [broker.Options] for the first two.
 type Options struct {
 	Open     func(ctx context.Context, o engine.Options, events replication.Events) (msgstore.Backend, error)
-	Wrap     func(s msgstore.Backend) msgstore.Backend
 	GatesOff []string
 
 	Witnesses witness.Client
@@ -146,11 +145,8 @@ func (svc *Service) OpenStore(ctx context.Context) (err error) {
 	}
 
 	svc.store.Backend = store
-	if svc.opening.Wrap != nil {
-		svc.store.Backend = svc.opening.Wrap(store)
-	}
 	_, svc.store.TakesBatches = svc.store.Backend.(*ha.Service)
-	svc.lead.Attach(svc.store.Backend, store)
+	svc.lead.Attach(store)
 	if inner != nil && svc.Bucket != nil {
 		svc.Bucket.Attach(inner)
 	} else if o.Archive != nil {

@@ -259,7 +259,7 @@ func (l *Log) Persist(ctx context.Context) error {
 func (l *Log) release() {
 	first := l.store.Max()
 	for _, t := range l.all {
-		// Only this node can be relied on to write a table again. A master of Apache or of an earlier release does not.
+		// Only this node can be relied on to write a table again. A master of Apache does not.
 		abandoned := !l.lead.Writes() && (t.Elsewhere.Load() || t.Abandoned())
 		if pos, ok := t.Begin(); ok && !abandoned && pos >= l.store.Min() {
 			first = min(first, pos)

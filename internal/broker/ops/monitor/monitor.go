@@ -16,7 +16,6 @@ import (
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/broker/core/slave"
 	"rmq/internal/broker/core/stats"
-	"rmq/internal/broker/core/storage"
 	"rmq/internal/server/health"
 	"rmq/internal/wire/acl"
 	"rmq/internal/wire/codec"
@@ -30,7 +29,6 @@ type Observed struct {
 	Slave    *slave.Service
 	Progress *progress.Service
 	Reconfig *reconfig.Service
-	Storage  *storage.Service
 
 	// AllConditions returns those of all features, this one included.
 	AllConditions func() []health.Condition

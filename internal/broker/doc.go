@@ -10,8 +10,8 @@
 //	ports serve trust
 //		the listeners; access control, before a request goes to its feature; the nodes whose hosts count as part of the
 //		cluster
-//	api embed tools
-//		the names and calls for the programs that run a broker, or work on its store
+//	embed tools
+//		the calls for the programs that run a broker, or work on its store
 //
 // The tests here run whole brokers. The state machines of add-ons have their own.
 //

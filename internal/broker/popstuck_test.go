@@ -11,6 +11,7 @@ import (
 
 	"rmq/internal/base/steady/steadytest"
 	"rmq/internal/broker/addon/receive"
+	"rmq/internal/broker/addon/receive/pop"
 	"rmq/internal/broker/core/msgstore"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
@@ -281,4 +282,25 @@ func TestWaitingPopsAreShared(t *testing.T) {
 	p.require(p.call(popRequest("g", "t", time.Minute, 10*time.Millisecond)), protocol.ResponsePollingTimeout)
 	require.NoError(t, greedy.conn.Close())
 	waiting(0)
+}
+
+// Proves that a client which is online does not keep the messages of a response so late that it may have given it up.
+func TestLateResponseIsDoubted(t *testing.T) {
+	t.Parallel()
+	p, _ := startPopping(t, 16, 2)
+	held := func(poll time.Duration, offset int64) bool {
+		got := p.pop(popRequest("g", "t", 0, poll, "holdFor=c1", "maxMsgNums=1"))
+		require.Len(t, got, 1)
+		taken, err := receive.Receipt(got[0].receipt)
+		require.NoError(t, err)
+		_, held, open := p.b.receive.Pops.Table.Find(pop.Key{Group: "g", Topic: "t"}).Held(offset, taken)
+		require.True(t, open)
+		return held
+	}
+	defer replaceSaves(p.b, func() error {
+		time.Sleep(receive.PopLate + 10*time.Millisecond) // a stalled disk
+		return nil
+	})()
+	require.True(t, held(time.Minute, 0), "the poll is not over")
+	require.False(t, held(0, 1))
 }

@@ -21,31 +21,33 @@ const (
 	PopAnswer = 5 * time.Second
 	// PopDoubt is the time after which the messages of a newer answer are redelivered, unless they are acknowledged.
 	PopDoubt = 30 * time.Second
+	// PopLate is the time after the end of its poll from which the client may have given a request up.
+	PopLate = time.Second
 )
 
-// note remembers an answer that is about to be sent.
-func (s *PopState) note(c *remoting.Conn, queues []*pop.Queue, taken int64) {
-	cs := s.svc.Conns.Of(rpc.StateOf(c))
-	now := time.Now()
-	s.answered.Store(taken)
+// note remembers the answer that p is about to send.
+func (s *PopState) note(p *popCall) {
+	cs := p.cs
+	answer := recentPop{queues: p.queues, taken: p.popTime, at: time.Now()}
+	s.answered.Store(answer.taken)
+	// A repetition may have overtaken a late request. Its client has then gone on to another attempt, and never asks for these.
+	if p.poll.Left() < -PopLate {
+		s.doubtAnswer(answer)
+	}
 
 	cs.Mu.Lock()
 	old := slices.IndexFunc(cs.Pops, func(r recentPop) bool {
-		return now.Sub(r.at) < PopAnswer
+		return answer.at.Sub(r.at) < PopAnswer
 	})
 	if old < 0 {
 		old = len(cs.Pops)
 	}
-	cs.Pops = append(cs.Pops[old:], recentPop{
-		queues: queues,
-		taken:  taken,
-		at:     now,
-	})
+	cs.Pops = append(cs.Pops[old:], answer)
 	cs.Mu.Unlock()
 
 	// If the connection has closed already, the call of doubt at its end has missed this answer.
 	select {
-	case <-c.Done():
+	case <-p.conn.Done():
 		s.doubt(cs)
 	default:
 	}
@@ -66,13 +68,17 @@ func (s *PopState) doubt(cs *popConn) {
 		s.release(left)
 	}
 	for _, r := range recent {
-		if time.Since(r.at) >= PopAnswer {
-			continue
+		if time.Since(r.at) < PopAnswer {
+			s.doubtAnswer(r)
 		}
-		for _, q := range r.queues {
-			due := s.Now().Add(PopDoubt).UnixMilli()
-			q.Doubt(r.taken, r.taken, due)
-		}
+	}
+}
+
+// doubtAnswer has the messages of an answer redelivered unless they are acknowledged in time.
+func (s *PopState) doubtAnswer(r recentPop) {
+	due := s.Now().Add(PopDoubt).UnixMilli()
+	for _, q := range r.queues {
+		q.Doubt(r.taken, r.taken, due)
 	}
 }
 

@@ -830,7 +830,7 @@ func (p *popCall) send(h any) {
 	bytes := int64(p.body.bytes)
 	svc.Stats.Pulled(stats, p.queues[0].ID, count, bytes, time.Since(p.began))
 	if p.h.Hold != "" && p.wants == toTake {
-		p.s.note(p.conn, p.queues, p.popTime)
+		p.s.note(p)
 	}
 	if err := p.body.reply(p.conn, p.req, resp); err != nil {
 		p.takeBack(reject.New(protocol.ResponseSystemBusy, err.Error()))

@@ -80,6 +80,12 @@ func play(t *testing.T, s story, next func(w *world) *event) (took time.Duration
 		os.Exit(2)
 	})
 	defer watch.Stop()
+	returned := false
+	defer func() {
+		if w := playing.Load(); !returned && w != nil { // the panic for a leaked goroutine has only its stack
+			fmt.Fprintf(os.Stderr, "%s\npanics: %v\n", w.log.String(), s)
+		}
+	}()
 	for range 2 { // empties the pools: a channel of one world cannot be used in the next
 		runtime.GC()
 	}
@@ -93,6 +99,7 @@ func play(t *testing.T, s story, next func(w *world) *event) (took time.Duration
 		w.close()
 		log = w.log.String()
 	})
+	returned = true
 	return took, log, err
 }
 

@@ -87,7 +87,9 @@ func (h *Healer) AtOpen(ctx context.Context, ld *Opening, pos int64, cause error
 	// catching up. One without can only truncate, and must not report a loss after every power cut.
 	alone := !h.Replicated()
 	powerCut := torn && ld.Rebooted && (h.o.Flush == commitlog.AsyncFlush || hasHole(file, pos, next, holeBytes))
-	expected := powerCut && (h.o.Flush == commitlog.AsyncFlush || alone)
+	// A segment that was short may have been synced, so the replicas are asked before what follows it is given up.
+	short := slices.ContainsFunc(ld.missing, func(m [2]int64) bool { return pos < m[1] && m[0] < next })
+	expected := powerCut && !short && (h.o.Flush == commitlog.AsyncFlush || alone)
 	if torn && !follows || expected {
 		return false, file.Err
 	}

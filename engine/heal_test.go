@@ -627,6 +627,21 @@ func TestVerifier(t *testing.T) {
 	})
 }
 
+// A corrupt checkpoint looks like one of Apache's. A segment that is missing beside it is fetched all the same.
+func TestMissingSegmentBesideCorruptCheckpoint(t *testing.T) {
+	withSample(t, func(t *testing.T, sm *sample) {
+		for _, from := range []*vfstest.Heap{sm.killed, sm.stopped} {
+			heap := from.KillImage()
+			enginetest.Overwrite(t, heap, "/s/checkpoint", 0, []byte{0x55})
+			require.NoError(t, heap.Remove(segmentName(0)))
+			o, text := healing(heap, &heapReplica{heap: sm.stopped})
+			s := open(t, o)
+			require.Len(t, scanAll(t, s), len(sm.records), text)
+			require.NoError(t, s.Close())
+		}
+	})
+}
+
 // A record that readers cannot see yet is repaired if its checksum has turned to zeros. One that never had any stays sound.
 func TestHiddenRecordLosesChecksum(t *testing.T) {
 	for _, c := range []struct{ checksums, restart bool }{{true, false}, {true, true}, {false, false}, {false, true}} {

@@ -122,8 +122,9 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 		// time must not make the scan begin later than ours would.
 		if st.CheckpointSum != pageSum && st.NextSum != pageSum && o.Format == "" && !pageGone {
 			// Beside our own mark of a crash it is more likely corrupt, and must not make synced records look torn.
-			if ld.MayBeOwn = ld.aborted && !foreignAbort; ld.MayBeOwn {
-				ld.Synced = st.Flushed
+			// Nor may a lost segment look expired, or the replicas would drop their copies.
+			if ld.MayBeOwn = ld.aborted && !foreignAbort; ld.MayBeOwn || !foreignAbort && s.heal.Replicated() {
+				ld.Former = st
 			}
 			foreign = true
 			if st.Logics != nil {
@@ -142,7 +143,7 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 	}
 	if man != nil {
 		if !o.Rebooted {
-			ld.Acked, _ = layout.LoadAcked(o.FS, o.Dir, o.bootID(), ld.State) // without it recovery has the state file
+			ld.Acked, _ = layout.LoadAcked(o.FS, o.Dir, o.bootID(), cmp.Or(ld.State, ld.Former)) // without it recovery has the state file
 		}
 		if err := s.heal.RestoreSegments(&ld.Opening); err != nil {
 			return nil, err

@@ -24,7 +24,7 @@ import (
 type Opening struct {
 	State                     *layout.StoreState // nil: missing, unreadable or out of date
 	Acked                     int64              // the position in the file of that name, or 0
-	Synced                    int64              // without State: the log was on disk up to here all the same
+	Former                    *layout.StoreState // without State: one whose range the log must have all the same
 	MayBeOwn                  bool               // it is adopted only for its checkpoint, which may be corrupt instead
 	Adopted, Rebooted, Closed bool               // as in the report of the recovery
 
@@ -35,10 +35,10 @@ type Opening struct {
 // promised returns the position up to which the last process may have acknowledged the log, as far as that is known.
 // The log was whole below it, so whatever is wrong there is corruption and not a torn write.
 func (ld *Opening) promised() int64 {
-	if ld.State == nil {
-		return ld.Synced
+	if st := cmp.Or(ld.State, ld.Former); st != nil {
+		return max(st.Flushed, ld.Acked)
 	}
-	return max(ld.State.Flushed, ld.Acked)
+	return 0
 }
 
 // ClosedAt reports whether the last process has closed the log at pos, so that it ends there whatever follows.

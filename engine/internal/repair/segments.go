@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"os"
@@ -16,7 +17,7 @@ import (
 // RestoreSegments gives a log with replicas the files that it should have, in their full length, before they are
 // opened. It notes the ranges that were missing: they are zeros now, and are repaired like any other corruption.
 func (h *Healer) RestoreSegments(ld *Opening) error {
-	o, state := &h.o, ld.State
+	o, state := &h.o, cmp.Or(ld.State, ld.Former)
 	entries, err := disk.ReadDirOrNone(o.FS, o.CommitLogDir)
 	if err != nil {
 		return err

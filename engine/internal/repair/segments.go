@@ -39,6 +39,8 @@ func (h *Healer) RestoreSegments(ld *Opening) error {
 		first = min(*state.First, starts[0])
 	case len(starts) == 0:
 		return nil
+	case state == nil && starts[0] > 0 && h.Replicated() && h.isEmpty(starts[0]):
+		first = starts[0] - o.SegmentBytes // retention never takes the last segment with records
 	default:
 		first = starts[0]
 	}
@@ -83,6 +85,16 @@ func (h *Healer) RestoreSegments(ld *Opening) error {
 		}
 	}
 	return nil
+}
+
+// isEmpty reports whether a segment is proven to have only zeros.
+func (h *Healer) isEmpty(start int64) bool {
+	for pos := start; pos < start+h.o.SegmentBytes; pos += MaxReplicaRead {
+		if b, err := Serve(h.o.Options, pos, MaxReplicaRead); err != nil || len(disk.TrimZeros(b)) > 0 {
+			return false
+		}
+	}
+	return true
 }
 
 var errOldestGone = errors.New("the oldest segments are missing, and retention has not removed them")

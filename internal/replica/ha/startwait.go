@@ -152,9 +152,11 @@ func (s *Service) checkEnd(peer side) error {
 		return nil
 	}
 	me := s.ownSide()
+	onlyCut := s.Recovery().Rebooted && s.Stats().Repairs == 0
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !decide(me, peer).Ahead || s.rec.Lost || s.mode != replication.Sync && !s.o.Failover {
+	// Only a power cut that has left the rest intact explains why an asynchronous master lacks what its slave has.
+	if !decide(me, peer).Ahead || s.rec.Lost || s.mode != replication.Sync && !s.o.Failover && onlyCut {
 		return nil
 	}
 	rec := s.rec

@@ -20,6 +20,7 @@ import (
 	"rmq/internal/base/run"
 	"rmq/internal/replica/guests"
 	"rmq/internal/replica/raftlog/internal/gate"
+	"rmq/internal/replica/raftlog/internal/serverid"
 	"rmq/internal/replica/raftlog/internal/storage"
 )
 
@@ -310,7 +311,8 @@ func (n *Network) serveControl(ctx context.Context, c net.Conn, r *bufio.Reader,
 
 	for {
 		rh, body, err := readMessage(r)
-		if err != nil {
+		// Heartbeats that were answered for a former incarnation would keep a leader without a majority in office.
+		if err != nil || h.To != serverid.Name(h.To) && h.To != n.Self() {
 			return
 		}
 		if rh.kind == KindAppend {

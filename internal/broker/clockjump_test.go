@@ -43,7 +43,7 @@ func TestClockMoves(t *testing.T) {
 		waiter := connect(t, b)
 		at := int64(len(want))
 		go func() { held <- waiter.pull("G", "Jump", 0, at, "*", 15*time.Second) }()
-		require.Eventually(t, func() bool { return b.pull.Holds.Len() > 0 || len(held) > 0 }, eventually, time.Millisecond)
+		require.Eventually(t, func() bool { return b.heldPulls() > 0 || len(held) > 0 }, eventually, time.Millisecond)
 		send(5)
 		select {
 		case r := <-held:

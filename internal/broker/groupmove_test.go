@@ -342,7 +342,7 @@ func TestHeldPullPassesSkippedMessages(t *testing.T) {
 	done := make(chan *codec.Command)
 	other := connect(t, b)
 	go func() { done <- other.call(pullRequest("g", "t", 0, 1, "wanted", 10*time.Minute)) }()
-	require.Eventually(t, func() bool { return b.pull.Holds.Len() == 1 }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return b.heldPulls() == 1 }, eventually, time.Millisecond)
 	p.send("t", 0, "skipped", "TAGS", "other")
 	p.dispatched()
 	b.pull.Holds.Sweep(time.Now().Add(pull.HoldPassed))

@@ -195,14 +195,14 @@ func TestHeldPullHears(t *testing.T) {
 			answer <- c.Response.Clone()
 		}}))
 		p.conn.Flush()
-		require.Eventually(t, func() bool { return b.pull.Holds.Len() == 1 }, eventually, tick)
+		require.Eventually(t, func() bool { return b.heldPulls() == 1 }, eventually, tick)
 		return answer
 	}
 	reset := request(codec.RequestInvokeBrokerToResetOffset, "topic", "T", "group", "Other", "timestamp", "-1", "isForce", "true")
 	b.meta.Groups.Find("Other")
 	answer := hold()
 	admin.ask(reset, nil)
-	require.Equal(t, 1, b.pull.Holds.Len(), "it is another group's")
+	require.Equal(t, 1, b.heldPulls(), "it is another group's")
 	admin.ask(with(reset, "group", "G"), nil)
 	got := parsePulled(t, <-answer)
 	require.Equal(t, protocol.ResponsePullOffsetMoved, got.code)

@@ -35,7 +35,7 @@ func (p *peer) start(req *codec.Command) <-chan pulled {
 // held waits until so many pulls are held.
 func (p *peer) held(n int) {
 	p.tb.Helper()
-	require.Eventually(p.tb, func() bool { return p.b.pull.Holds.Len() == n }, eventually, time.Millisecond)
+	require.Eventually(p.tb, func() bool { return p.b.heldPulls() == n }, eventually, time.Millisecond)
 }
 
 // Every result of a read is told as a stock client expects it.
@@ -237,7 +237,7 @@ func TestLongPollEnds(t *testing.T) {
 		hold *= 2
 		began := time.Now()
 		nothing, unwanted := p.start(pullRequest("G", "T", 1, 0, "*", hold)), p.start(pullRequest("G", "T", 0, end, "B", hold))
-		require.Eventually(t, func() bool { return p.b.pull.Holds.Len() == 2 || time.Since(began) > hold }, eventually, time.Millisecond)
+		require.Eventually(t, func() bool { return p.b.heldPulls() == 2 || time.Since(began) > hold }, eventually, time.Millisecond)
 		p.send("T", 0, "new", "TAGS", "A")
 		p.dispatched()
 		end++
@@ -441,4 +441,10 @@ func TestEmptyPropertyIsNone(t *testing.T) {
 	p.held(1)
 	p.send("T", 0, "full", "coupon", "6")
 	require.Equal(t, []string{"full"}, (<-held).bodies())
+}
+
+func (b *Broker) heldPulls() int {
+	b.pull.Holds.Lock()
+	defer b.pull.Holds.Unlock()
+	return b.pull.Holds.Places
 }

@@ -68,7 +68,7 @@ func TestResubscribe(t *testing.T) {
 			other, held := q.start(pullRequest("other", topic, 0, 1, "A", time.Minute)), q.start(c.pull(group, topic, 1))
 			q.held(2)
 			q.subscribe("m1", group, topic, c.kind, c.before, 1) // the next heartbeat changes nothing
-			require.Equal(t, 2, b.pull.Holds.Len())
+			require.Equal(t, 2, b.heldPulls())
 			connect(t, b).subscribe(c.by, group, topic, c.kind, c.after, 2)
 			got := <-held
 			require.Equal(t, protocol.ResponsePullRetryImmediately, got.code)
@@ -97,5 +97,5 @@ func TestHeldAfterResubscribe(t *testing.T) {
 	p.subscribe("m", "G", "T", protocol.ExpressionTag, "B", 2)
 	<-held
 	b.pull.Holds.Hold(&late, time.Now().Add(time.Hour))
-	require.Zero(t, b.pull.Holds.Len())
+	require.Zero(t, b.heldPulls())
 }

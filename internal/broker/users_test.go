@@ -143,7 +143,7 @@ func TestChangedRights(t *testing.T) {
 		}
 		close(answer)
 	}()
-	require.Eventually(t, func() bool { return b.pull.Holds.Len() == 1 }, eventually, time.Millisecond)
+	require.Eventually(t, func() bool { return b.heldPulls() == 1 }, eventually, time.Millisecond)
 	root.ask(request(codec.RequestAuthDeleteACL, "subject", "User:eve", "resource", "Topic:T"), nil)
 	select {
 	case resp := <-answer:

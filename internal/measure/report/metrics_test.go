@@ -60,11 +60,11 @@ func TestCompareFaults(t *testing.T) {
 			require.Contains(t, written(t, func(w io.Writer) error { return report.CompareHTML(w, found) }), c.want)
 			written(t, func(w io.Writer) error { return report.CompareJSON(w, found) })
 			written(t, r.JSON)
-			require.Equal(t, c.byOutage, found.ExitCode(0.05))
+			require.Equal(t, c.byOutage, exitCode(found))
 
 			loss, err := results.ParseMetrics(results.MetricLost)
 			require.NoError(t, err)
-			require.Equal(t, c.byLoss, results.Compare(a, b, results.CompareOptions{Metrics: loss}).ExitCode(0.05))
+			require.Equal(t, c.byLoss, exitCode(results.Compare(a, b, results.CompareOptions{Metrics: loss})))
 		})
 	}
 }
@@ -137,4 +137,10 @@ func TestCSVHasEveryMetric(t *testing.T) {
 		delete(columns, m.Column)
 	}
 	require.Subset(t, columnsOf(t, r, "series")["t_s"], []string{"0", "1"})
+}
+
+// exitCode is that of --fail-if-slower=5%.
+func exitCode(c *results.Comparison) int {
+	code, _ := c.SlowerBy(0.05)
+	return code
 }

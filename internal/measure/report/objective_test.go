@@ -118,6 +118,6 @@ func TestComparisonOfObjectives(t *testing.T) {
 	} {
 		c := against(t, before, known(6, is(cell, rounds...)))
 		require.Contains(t, written(t, func(w io.Writer) error { return report.CompareText(w, c) }), want)
-		require.NotZero(t, c.ExitCode(0.05))
+		require.NotZero(t, exitCode(c))
 	}
 }

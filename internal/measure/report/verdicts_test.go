@@ -148,7 +148,7 @@ func TestFewRounds(t *testing.T) {
 		require.NotRegexp(t, `better(,| in|\n)|undecided|2.00 to`, text)
 	}
 	require.Contains(t, written(t, r.JSON), `"verdict": "better"`)
-	require.Equal(t, 0, c.ExitCode(0.05))
+	require.Equal(t, 0, exitCode(c))
 }
 
 // Proves that a larger budget is advised only for a verdict that would get more rounds.

@@ -353,16 +353,9 @@ func (c *Comparison) warnUnmatched(sa, sb *Summary) {
 	only("B", sb, sa)
 }
 
-// ExitCode is 1 when B is shown to be slower by more than that share, 0 when it is shown not to be, else 3.
-// [Comparison.SlowerBy] also returns the reason.
-func (c *Comparison) ExitCode(failIfSlower float64) int {
-	code, _ := c.SlowerBy(failIfSlower)
-	return code
-}
-
 // SlowerBy tests whether B is slower than A by more than that share, in some deciding cell or in their mean. It
-// returns an exit code, as [Comparison.ExitCode] does, and a sentence. Equal runs get a 1 in at most 5 % of all cases,
-// however many cells they have.
+// returns an exit code and a sentence: 1 if that is shown, 0 if the opposite is, else 3. Equal runs get a 1 in at most 5 % of
+// all cases, however many cells they have.
 func (c *Comparison) SlowerBy(share float64) (code int, why string) {
 	bound := 1 - share
 	what := "slower by more than " + FormatSig3(share*100) + " %"

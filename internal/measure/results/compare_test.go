@@ -41,7 +41,7 @@ func TestExitCodes(t *testing.T) {
 			b := base
 			b.Speed = speed(c.speed)
 			cmp := compare(t, base, b, results.CompareOptions{})
-			require.Equal(t, c.want, cmp.ExitCode(0.05))
+			require.Equal(t, c.want, exitCode(cmp))
 			_, why := cmp.SlowerBy(0.05)
 			require.True(t, strings.HasPrefix(why, c.why), why)
 		})
@@ -61,13 +61,13 @@ func TestExitCodes(t *testing.T) {
 			}
 			return 1.3
 		}
-		require.Equal(t, 1, compare(t, two, slow, results.CompareOptions{}).ExitCode(0.05))
+		require.Equal(t, 1, exitCode(compare(t, two, slow, results.CompareOptions{})))
 	})
 	t.Run("no common cell", func(t *testing.T) {
 		a := resultstest.Options{Cells: resultstest.Matrix([]string{"sync"}, []int{1, 8}, []int{64}), Reps: 2}
 		b := resultstest.Options{Cells: resultstest.Matrix([]string{"sync"}, []int{64, 256}, []int{64}), Reps: 2}
 		c := compare(t, a, b, results.CompareOptions{})
-		require.Equal(t, 3, c.ExitCode(0.05))
+		require.Equal(t, 3, exitCode(c))
 		require.Contains(t, c.Warnings, "No cell is in both runs.")
 		_, why := c.SlowerBy(0.05)
 		require.Equal(t, "cannot tell whether B is slower by more than 5 %: no cell is in both runs", why)
@@ -77,8 +77,8 @@ func TestExitCodes(t *testing.T) {
 		b.Edit = func(r *results.Rep) { r.Open.Latency.Response.P99 *= 1.5 }
 		ms, err := results.ParseMetrics("p99")
 		require.NoError(t, err)
-		require.Equal(t, 1, compare(t, base, b, results.CompareOptions{Metrics: ms}).ExitCode(0.05))
-		require.Equal(t, 0, compare(t, base, b, results.CompareOptions{}).ExitCode(0.05))
+		require.Equal(t, 1, exitCode(compare(t, base, b, results.CompareOptions{Metrics: ms})))
+		require.Equal(t, 0, exitCode(compare(t, base, b, results.CompareOptions{})))
 	})
 }
 
@@ -100,7 +100,7 @@ func TestDifferingOptionsAndMatching(t *testing.T) {
 	require.Equal(t, results.Slower, c.Cells[0].Ratio.Verdict)
 	require.True(t, c.Cells[0].Ratio.Paired)
 	require.InDelta(t, 0.58, c.Summary["tput"], 0.02)
-	require.Equal(t, 1, c.ExitCode(0.05))
+	require.Equal(t, 1, exitCode(c))
 }
 
 // Proves that runs of different durability classes get a ratio, as a price, and no rank.
@@ -117,7 +117,7 @@ func TestClassesAreNotRanked(t *testing.T) {
 	}
 	require.InDelta(t, 2, c.Cells[0].Ratio.Value, 0.1)
 	require.Empty(t, c.Summary)
-	require.Equal(t, 3, c.ExitCode(0.05))
+	require.Equal(t, 3, exitCode(c))
 }
 
 // Proves that an invalid repetition takes no part and is told, and that a cell without a valid one
@@ -277,4 +277,10 @@ func TestLatencyAtAnotherLoad(t *testing.T) {
 		require.Equal(t, c.missing, p50.Missing)
 		require.Equal(t, c.missing == "", p50.Ranked())
 	}
+}
+
+// exitCode is that of --fail-if-slower=5%.
+func exitCode(c *results.Comparison) int {
+	code, _ := c.SlowerBy(0.05)
+	return code
 }

@@ -48,7 +48,7 @@ func TestBacklogOfRepetitions(t *testing.T) {
 func TestWorkload(t *testing.T) {
 	c := results.Cell{Driver: "kafka", Flush: "sync", Repl: "raft", Write: "pwrite", Topics: 1, Queues: 8, SizeBytes: 1024, Producers: 64, Window: 1, Arrival: "uniform", Keys: "uniform", Entropy: 1,
 		Extra: map[string]string{"linger": "5ms"}}
-	require.Equal(t, "rmqbench-3 t1-q8-1KiB-p64-w1", c.Workload())
+	require.Equal(t, "rmqbench-3 t1-q8-1KiB-p64-w1", (&results.Manifest{WorkloadVersion: results.WorkloadVersion}).Workload(c))
 	c.Driver, c.Rate, c.Window, c.Consumers, c.Extra = "wire", "50%", 64, 2, map[string]string{"groups": "4"}
-	require.Equal(t, "rmqbench-3 t1-q8-1KiB-p64-w64-c2-groups=4", c.Workload())
+	require.Equal(t, "rmqbench-3 t1-q8-1KiB-p64-w64-c2-groups=4", (&results.Manifest{WorkloadVersion: results.WorkloadVersion}).Workload(c))
 }

@@ -47,7 +47,7 @@ func (m machine) compare(factor float64) *Comparison {
 func (m machine) exits(trials int, factor float64) map[int]int {
 	codes := map[int]int{}
 	for range trials {
-		codes[m.compare(factor).ExitCode(0.05)]++
+		codes[exitCode(m.compare(factor))]++
 	}
 	return codes
 }
@@ -87,4 +87,10 @@ func TestSlowdownIsFound(t *testing.T) {
 			require.Zero(t, codes[0])
 		}
 	}
+}
+
+// exitCode is that of --fail-if-slower=5%.
+func exitCode(c *Comparison) int {
+	code, _ := c.SlowerBy(0.05)
+	return code
 }

@@ -18,9 +18,7 @@ const WorkloadVersion = 3
 
 // Workload names the load of a cell independently of the target, so that two publications can refer to the same load:
 // "rmqbench-3 t1-q8-1KiB-p64-w1". Factors that it does not name are at their defaults.
-func (c Cell) Workload() string { return c.workload(WorkloadVersion) }
-
-// Workload is [Cell.Workload] with the version that the run was measured with.
+// The version is that with which the run was measured.
 func (m *Manifest) Workload(c Cell) string { return c.workload(m.workloadVersion()) }
 
 func (m *Manifest) workloadVersion() int { return max(1, m.WorkloadVersion) }

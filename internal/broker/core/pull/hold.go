@@ -64,13 +64,6 @@ func newPullRequestHold(svc *Service) *PullRequestHold {
 	}
 }
 
-// Len returns the number of held pulls.
-func (s *PullRequestHold) Len() int {
-	s.Lock()
-	defer s.Unlock()
-	return s.Places
-}
-
 // admit returns why a connection cannot have another held pull.
 func (s *PullRequestHold) admit(cs *pullConn) error {
 	if s.Memory.Fits(s.Price) {

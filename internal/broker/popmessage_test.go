@@ -194,6 +194,7 @@ func TestPopHeldByClient(t *testing.T) {
 	require.Empty(t, p.pop(popRequest("g", "t", 0, 0)))
 	require.Empty(t, client.pop(request("b")))
 	clock.move(time.Millisecond)
+	client = connect(t, b) // on the same connection the repetition itself would be in doubt
 	got := client.pop(request("a"))
 	require.Len(t, got, 1)
 	taken, err := receive.Receipt(got[0].receipt)

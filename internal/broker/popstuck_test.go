@@ -304,3 +304,28 @@ func TestLateResponseIsDoubted(t *testing.T) {
 	require.True(t, held(time.Minute, 0), "the poll is not over")
 	require.False(t, held(0, 1))
 }
+
+// Proves that a client does not keep the messages of two responses to one attempt, since it waits for only one of them.
+func TestTwinResponsesAreDoubted(t *testing.T) {
+	t.Parallel()
+	p, clock := startPopping(t, 16, 2)
+	p.send("t", 1, "x")
+	p.dispatched()
+	take := func(queue int32, attempt string) (held func() bool) {
+		clock.move(time.Second) // deliveries differ by their time
+		got := p.pop(popRequest("g", "t", 0, time.Minute, "holdFor=c1", "maxMsgNums=1", "attemptId="+attempt, fmt.Sprint("queueId=", queue)))
+		require.Len(t, got, 1)
+		taken, err := receive.Receipt(got[0].receipt)
+		require.NoError(t, err)
+		return func() bool {
+			_, held, open := p.b.receive.Pops.Table.Find(pop.Key{Group: "g", Topic: "t", ID: queue}).Held(got[0].offset, taken)
+			require.True(t, open)
+			return held
+		}
+	}
+	other := take(0, "a")
+	first := take(0, "b")
+	require.True(t, first())
+	second := take(1, "b")
+	require.Equal(t, []bool{true, false, false}, []bool{other(), first(), second()})
+}

@@ -310,9 +310,7 @@ func (p *liteCall) fresh(
 
 // LiteTopicOf returns the name of a record's lite topic, nil if it has none. The result aliases rec.
 func LiteTopicOf(rec []byte) []byte {
-	var m message.Record
-	_ = message.ParseRecord(rec, &m) // the store has checked it
-	return m.Properties.Get(message.PropLiteTopic)
+	return parsed(rec).Properties.Get(message.PropLiteTopic)
 }
 
 // add records that messages are given out, and appends them to the answer with properties that name their lite topic.
@@ -390,9 +388,8 @@ func (p *liteCall) wait() {
 		end(pollingFull)
 	case !waits:
 		p.Wake()
-	case p.poll.Over(time.Now()) && subs.Leave(p.reader, p):
+	case p.poll.Over(time.Now()) && p.leaveInbox():
 		// The timer fired, or the connection ended, before the call had begun to wait.
-		timeout.Stop()
 		end(pollingOver)
 	}
 }

@@ -11,9 +11,10 @@ import (
 
 // recentPop is an answer whose messages a client holds.
 type recentPop struct {
-	queues []*pop.Queue
-	taken  int64 // the time in the receipts, in Unix milliseconds
-	at     time.Time
+	queues  []*pop.Queue
+	taken   int64 // the time in the receipts, in Unix milliseconds
+	at      time.Time
+	attempt string
 }
 
 const (
@@ -28,7 +29,7 @@ const (
 // note remembers the answer that p is about to send.
 func (s *PopState) note(p *popCall) {
 	cs := p.cs
-	answer := recentPop{queues: p.queues, taken: p.popTime, at: time.Now()}
+	answer := recentPop{queues: p.queues, taken: p.popTime, at: time.Now(), attempt: p.h.AttemptID}
 	s.answered.Store(answer.taken)
 	// A repetition may have overtaken a late request. Its client has then gone on to another attempt, and never asks for these.
 	if p.poll.Left() < -PopLate {
@@ -41,6 +42,14 @@ func (s *PopState) note(p *popCall) {
 	})
 	if old < 0 {
 		old = len(cs.Pops)
+	}
+	// Repetitions that a link has held up arrive together and run in any order. The client hears only one of their answers.
+	const together = 64
+	for _, r := range cs.Pops[max(old, len(cs.Pops)-together):] {
+		if r.attempt == answer.attempt && r.attempt != "" {
+			s.doubtAnswer(r)
+			s.doubtAnswer(answer)
+		}
 	}
 	cs.Pops = append(cs.Pops[old:], answer)
 	cs.Mu.Unlock()

@@ -639,7 +639,7 @@ func (p *popCall) again(
 			t.Now = p.s.svc.receiptTime(m.Taken + ReceiptStep)
 		}
 
-		message.SetReconsumeTimes(rec, reconsumed(rec)+m.Times)
+		message.SetReconsumeTimes(rec, parsed(rec).ReconsumeTimes+m.Times)
 		t.Offsets = append(t.Offsets, m.Offset)
 		records = append(records, rec)
 		size += len(rec)
@@ -656,8 +656,7 @@ func (p *popCall) withholds(rec []byte) bool {
 	if !p.filter.Screened() {
 		return false
 	}
-	var m message.Record
-	_ = message.ParseRecord(rec, &m) // the store has checked it
+	m := parsed(rec)
 	return !p.screen.Admits(&p.filter, &m)
 }
 
@@ -733,7 +732,7 @@ func (p *popCall) fresh(
 
 	offsets := t.Offsets
 	err = r.Use(func() {
-		r.Each(func(rec []byte) { offsets = append(offsets, offsetOf(rec)) })
+		r.Each(func(rec []byte) { offsets = append(offsets, parsed(rec).QueueOffset) })
 	})
 	if err != nil {
 		return records, err
@@ -744,18 +743,10 @@ func (p *popCall) fresh(
 	return appendRecords(records, r), nil
 }
 
-// offsetOf returns the queue offset of a record.
-func offsetOf(rec []byte) int64 {
-	var m message.Record
+// parsed returns the fields of a record. They alias rec.
+func parsed(rec []byte) (m message.Record) {
 	_ = message.ParseRecord(rec, &m) // the store has checked it
-	return m.QueueOffset
-}
-
-// reconsumed returns how many times pulling members have sent a message back.
-func reconsumed(rec []byte) int32 {
-	var m message.Record
-	_ = message.ParseRecord(rec, &m) // the store has checked it
-	return m.ReconsumeTimes
+	return m
 }
 
 // accepts reports whether a record matches the client's filter. It compares the tag itself, because different tags may

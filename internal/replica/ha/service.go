@@ -77,7 +77,7 @@ type Service struct {
 	mClient     string               // where clients reach the master
 	mClientSent bool                 // mClient came from the master itself
 	mOld        bool                 // it keeps the tables of the broker outside the log
-	mStock      bool                 // it is Apache's
+	mStock      bool                 // it has sent a frame of Apache's; silence proves nothing
 	streams     map[string]*peerConn // the newest connection of each slave
 	left        map[string]int64     // by id: the end of what was sent to a slave whose stream has ended
 	mID         string               // the id of the master

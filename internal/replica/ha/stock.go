@@ -186,7 +186,6 @@ func (s *Service) followStock(ctx context.Context, c *peerConn) error {
 	s.mClientSent = false
 	// Silence may come from a slow master of ours, whose tables must not replace those in a log of ours.
 	s.mOld = s.mOld || s.rec.Group == 0
-	s.mStock = true
 	s.mu.Unlock()
 
 	var mu sync.Mutex // both goroutines report
@@ -238,6 +237,7 @@ func (s *Service) followStock(ctx context.Context, c *peerConn) error {
 		c.heard.Store(s.hops.now())
 		s.mu.Lock()
 		s.mOld = true
+		s.mStock = true
 		s.mu.Unlock()
 
 		body, err := c.readBody(n)

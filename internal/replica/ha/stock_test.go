@@ -234,6 +234,24 @@ func TestSilenceReplacesNoTables(t *testing.T) {
 	require.NoError(t, conn.Close())
 }
 
+// Proves that an empty slave has not reached a master that is only silent: that may be a slow one of ours, with a full log.
+func TestSilenceCompletesNoSlave(t *testing.T) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	s := newNode(t, "a:1", both(speakStock, func(o *Options) { o.Slave, o.Master = true, ln.Addr().String() }))
+	s.open()
+	conn, err := ln.Accept()
+	require.NoError(t, err)
+	require.NoError(t, ln.Close())
+	require.NoError(t, conn.SetDeadline(time.Now().Add(soon)))
+	_, err = io.ReadFull(conn, make([]byte, stockReportBytes))
+	require.NoError(t, err)
+
+	_, err = s.s.Promote(t.Context(), true)
+	require.ErrorContains(t, err, "never reached its master")
+	require.NoError(t, conn.Close())
+}
+
 // Proves that what no Apache master sends ends the connection with a line that says why, and nothing of it is in the log
 // of the slave; and that a body costs memory as it comes, not as it is announced.
 func TestForgedStockMaster(t *testing.T) {

@@ -3,6 +3,8 @@ package ha
 import (
 	"cmp"
 	"context"
+	"errors"
+	"net"
 	"slices"
 	"sync"
 
@@ -43,16 +45,19 @@ func (l *lookout) greet(ctx context.Context, addr string) (sighting, error) {
 	return g, err
 }
 
-// greetAll greets the nodes at addrs at once, and returns those of this broker name that respond.
-func (l *lookout) greetAll(ctx context.Context, addrs []string) (all []sighting) {
+// greetAll greets the nodes at addrs at once, and returns those of this broker name that respond, and the addresses that accept
+// the connection and are silent until ctx ends, as a node is while it saves its epoch file.
+func (l *lookout) greetAll(ctx context.Context, addrs []string) (all []sighting, silent []string) {
 	var wait sync.WaitGroup
 	var mu sync.Mutex
 	for _, addr := range slices.Compact(slices.Sorted(slices.Values(addrs))) {
 		wait.Go(func() {
 			g, err := l.greet(ctx, addr)
-			if err == nil && g.Incarnation != l.s.incarnation {
-				mu.Lock()
-				defer mu.Unlock()
+			mu.Lock()
+			defer mu.Unlock()
+			if errors.Is(err, net.ErrClosed) {
+				silent = append(silent, addr)
+			} else if err == nil && g.Incarnation != l.s.incarnation {
 				all = append(all, g)
 			}
 		})
@@ -68,7 +73,7 @@ func (l *lookout) greetAll(ctx context.Context, addrs []string) (all []sighting)
 		}
 		return 1
 	})
-	return all
+	return all, silent
 }
 
 // respond adds the extent of the log and the role to the response h to a greeting of peer.

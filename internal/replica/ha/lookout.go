@@ -86,7 +86,7 @@ func (l *lookout) survey(ctx context.Context, wait time.Duration) error {
 	streams := s.slaveStreams()
 	soon, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	all := l.greetAll(soon, slices.DeleteFunc(l.others(), func(addr string) bool {
+	all, _ := l.greetAll(soon, slices.DeleteFunc(l.others(), func(addr string) bool {
 		return slices.ContainsFunc(streams, func(c *peerConn) bool { return c.pair.peer.Listen == addr })
 	}))
 

@@ -192,17 +192,20 @@ func (p *promotion) runningRival() error {
 
 	ctx, cancel := context.WithTimeout(p.ctx, contactWait)
 	defer cancel()
-	all := s.lookout.greetAll(ctx, slices.Concat(s.candidates(), s.lookout.others()))
+	masters := s.candidates()
+	all, silent := s.lookout.greetAll(ctx, slices.Concat(masters, s.lookout.others()))
+	successorRuns := slices.ContainsFunc(masters, func(addr string) bool { return slices.Contains(silent, addr) })
 	for _, g := range all {
 		replaced := era(g.Epochs.Last()) < era(p.Replaces)
 		if g.leads() && !g.Stalled && !replaced && (g.Group == group || group == 0) {
 			return witness.RunningMaster(g.Client)
 		}
-		// The release may be on its way, and cannot be recalled: both nodes would lead, and neither would yield.
-		if g.ID == successor && g.Group == group && !g.Stalled && !p.declined && !s.state().Rules {
-			return fmt.Errorf("not promoted: %s has stepped down for %s, which responds and is about to lead: "+
-				"wait for that, or stop it first", s.o.ID, successor)
-		}
+		successorRuns = successorRuns || g.ID == successor && g.Group == group && !g.Stalled
+	}
+	// The release may be on its way, and cannot be recalled: both nodes would lead, and neither would yield.
+	if successor != "" && successorRuns && !p.declined && !s.state().Rules {
+		return fmt.Errorf("not promoted: %s has stepped down for %s, which runs and is about to lead: "+
+			"wait for that, or stop it first", s.o.ID, successor)
 	}
 
 	// A slow link or a busy master may delay the response, but not the new messages too.

@@ -93,6 +93,10 @@ func TestPromotionDuringSwitchOver(t *testing.T) {
 	require.NoError(t, a.s.switchTo(t.Context(), c))
 	_, err = a.s.Promote(t.Context(), true)
 	require.ErrorContains(t, err, "is about to lead")
+	b.s.mu.Lock() // as a save does, which keeps greetings waiting
+	_, err = a.s.Promote(t.Context(), true)
+	b.s.mu.Unlock()
+	require.ErrorContains(t, err, "is about to lead")
 	resume()
 	inSync(t, b.node, 1)
 	require.Equal(t, replication.Follower, a.s.Role())

@@ -126,7 +126,7 @@ func (l *peerLog) Name() string { return l.peer.ID }
 
 func (l *peerLog) Shared() int64 { return l.shared }
 
-var errNoFetch = errors.New("it runs an earlier release or Apache's broker, and cannot be asked for bytes of its log")
+var errNoFetch = errors.New("it runs Apache's broker, and cannot be asked for bytes of its log")
 
 func (l *peerLog) ReadAt(ctx context.Context, pos int64, n int) ([]byte, error) {
 	if !l.peer.mayHave(pos) {
@@ -190,12 +190,8 @@ func (s *Service) askPeer(ctx context.Context, addr string, pos int64, n int, re
 	stop := context.AfterFunc(ctx, c.close)
 	defer stop()
 
-	greeting, err := c.greet()
-	if err != nil {
+	if _, err := c.greet(); err != nil {
 		return err
-	}
-	if greeting.Flags&FlagFetch == 0 {
-		return errNoFetch
 	}
 
 	// The users may be the very thing that waits for this repair.

@@ -77,7 +77,7 @@ const FlagLease = 2
 // FlagKeys of a greeting: the master has credentials, and proves itself on request.
 const FlagKeys = 1
 
-// FlagFetch of a greeting: the node answers a [FrameFetch].
+// FlagFetch is set in every greeting: a node of 1.0 sends no [FrameFetch] without it.
 const FlagFetch = 2
 
 // Header begins every frame of our own stream; see docs/reference/format/ha-stream.md for the picture.

@@ -92,7 +92,7 @@ type Options struct {
 	StockCounts bool
 
 	// Lookup returns the record at pos of the broker that clients reach at addr, or nothing if it has no sound one there.
-	// It serves repairs from Apache's broker and from earlier releases. nil: those count as unreachable.
+	// It serves repairs from Apache's broker. nil: that counts as unreachable.
 	Lookup func(ctx context.Context, addr string, pos int64) ([]byte, error)
 	// Rebooted makes an unclean start count as one after a power cut, regardless of the boot id. For tests.
 	Rebooted bool

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -132,6 +133,31 @@ func TestRejectedPopIsNoDelivery(t *testing.T) {
 	lites := m.messages(m.call(m.popRequest(0)))
 	require.Len(t, lites, 1)
 	require.Zero(t, lites[0].times)
+}
+
+// Proves that a rejected pop uses up no delivery even if its save outlasts the invisible time, so that another takes the message.
+func TestOvertakenPopIsNoDelivery(t *testing.T) {
+	t.Parallel()
+	p, clock := startPopping(t, 1, 1)
+	pops := p.b.receive.Pops
+	overtake := sync.OnceFunc(func() {
+		clock.move(2 * time.Minute)
+		now := pops.Now().UnixMilli()
+		q := pops.Table.Find(pop.Key{Group: "g", Topic: "t"})
+		q.Advance(now, now, nil)
+		q.Take(&pop.Take{Offsets: []int64{0}, Now: now, Due: now})
+		q.Change(0, now, now, true) // that pop is rejected too
+	})
+	end := replaceSaves(p.b, func() error {
+		overtake()
+		return errors.New("no space")
+	})
+	p.require(p.call(popRequest("g", "t", time.Minute, 0)), protocol.ResponseSystemError)
+	end()
+
+	got := p.pop(popRequest("g", "t", time.Minute, 0))
+	require.Equal(t, []string{"0"}, poppedBodies(got))
+	require.Zero(t, got[0].times)
 }
 
 // Proves that requests which clients repeat take effect once: a move to the dead letters, and giving back without a count.

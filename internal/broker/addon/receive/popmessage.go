@@ -422,7 +422,9 @@ func (p *popCall) takeBack(no *reject.Error) {
 	if p.wants == toTake && p.s.svc.lead.NotReady() == nil {
 		now := p.s.Now().UnixMilli()
 		for _, d := range p.given {
-			d.q.Change(d.offset, d.taken, now, true)
+			if !d.q.Change(d.offset, d.taken, now, true) {
+				d.q.Discount(d.offset) // the save has outlasted the invisible time
+			}
 		}
 		for _, q := range p.queues {
 			if q.IsLite() {
@@ -817,9 +819,7 @@ func (p *popCall) send(h any) {
 
 	svc := p.s.svc
 	stats := svc.Stats.Group([]byte(p.h.ConsumerGroup), []byte(p.h.Topic))
-	count := int64(p.count)
-	bytes := int64(p.body.bytes)
-	svc.Stats.Pulled(stats, p.queues[0].ID, count, bytes, time.Since(p.began))
+	svc.Stats.Pulled(stats, p.queues[0].ID, int64(p.count), int64(p.body.bytes), time.Since(p.began))
 	if p.h.Hold != "" && p.wants == toTake {
 		p.s.note(p)
 	}
@@ -838,8 +838,7 @@ func (p *popCall) Refuse(cause string) {
 func (p *popCall) refuseWith(no *reject.Error) {
 	p.refund()
 	full := no.Code == protocol.ResponsePollingFull
-	timedOut := no.Code == protocol.ResponsePollingTimeout
-	waitEnded := full || timedOut
+	waitEnded := full || no.Code == protocol.ResponsePollingTimeout
 	if p.wants == toAwait && waitEnded {
 		p.notify(codec.NotificationResponse{PollingFull: full})
 		return

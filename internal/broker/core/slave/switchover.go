@@ -75,9 +75,6 @@ func (svc *Service) couldLead(ctx context.Context, addr string) error {
 	if err != nil {
 		return fmt.Errorf("it does not respond: %w: check its process and its listenPort", err)
 	}
-	if protocol.ResponseCode(resp.Code) == protocol.ResponseRequestCodeNotSupported {
-		return nil // an older release, which Transfer rejects with the fix
-	}
 	var report health.Report
 	if err := cmp.Or(resp.Err(), json.Unmarshal(resp.Body, &report)); err != nil {
 		return err

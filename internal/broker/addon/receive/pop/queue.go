@@ -38,6 +38,14 @@ func (m *message) uncount() {
 	m.uncounted = true
 }
 
+// free takes the message from its holder, and hides it until due, ms.
+func (m *message) free(due int64) {
+	m.holder = nobody
+	m.doubted = false
+	m.ready = false
+	m.due = due
+}
+
 // invisible reports whether the message is open and not ready.
 func (m *message) invisible() bool {
 	return !m.done && !m.ready
@@ -233,9 +241,7 @@ func (q *Queue) Repeated(client, name string, now int64) {
 	for i := range q.open {
 		m := &q.open[i]
 		if m.invisible() && m.holder == holder && m.taken == last.taken {
-			m.holder = nobody
-			m.doubted = false
-			m.due = now
+			m.free(now)
 			m.ready = true
 			m.uncount()
 			q.ready.push(heapItem{m.offset, m.offset})
@@ -255,9 +261,7 @@ func (q *Queue) Release(client string, due int64) bool {
 	var released []*message
 	for i := range q.open {
 		if m := &q.open[i]; m.invisible() && m.holder == h {
-			m.holder = nobody
-			m.doubted = false
-			m.due = due
+			m.free(due)
 			m.uncount()
 			q.date(m)
 			released = append(released, m)
@@ -310,10 +314,7 @@ func (q *Queue) SetAside(offset, due int64) {
 		return
 	}
 
-	m.ready = false
-	m.holder = nobody
-	m.doubted = false
-	m.due = due
+	m.free(due)
 	q.date(m)
 	if q.aside == nil {
 		q.aside = map[int64]bool{}
@@ -482,18 +483,22 @@ func (q *Queue) Change(offset, taken, due int64, uncounted bool) bool {
 		return false
 	}
 
-	m.due = due
-	m.holder = nobody
-	m.ready = false
-	m.doubted = false
+	m.free(due)
 	if uncounted {
 		m.uncount()
 	}
 
 	q.date(m)
-	changed := func(yield func(m *message) bool) {
-		yield(m)
-	}
-	q.line(q.appendOpen(nil, changed))
+	q.line(q.appendOpen(nil, slices.Values([]*message{m})))
 	return true
+}
+
+// Discount takes a delivery off the count of a message that another request has taken since.
+func (q *Queue) Discount(offset int64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if m := q.find(offset); m != nil && m.times > 0 {
+		m.times--
+		q.line(q.appendOpen(nil, slices.Values([]*message{m})))
+	}
 }

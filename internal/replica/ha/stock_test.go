@@ -210,15 +210,16 @@ func TestForgedStockSlave(t *testing.T) {
 	require.Equal(t, 1, strings.Count(strict.log.String(), "name its address in haStockPeers"), "it comes again four times a second")
 }
 
-// Proves that a node with a log of ours asks a silent master for its tables only once that has spoken as Apache's.
-func TestSilenceReplacesNoTables(t *testing.T) {
-	old := master(t, nil)
-	end := old.s.Written()
-	old.close()
+// behindSilentMaster starts a slave, on the disk of old unless that is nil, and returns it with the master's end of its connection
+// once it has sent its first report.
+func behindSilentMaster(t *testing.T, old *node) (*node, net.Conn) {
+	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	s := newNode(t, "a:1", both(speakStock, func(o *Options) { o.Slave, o.Master = true, ln.Addr().String() }))
-	s.heap = old.heap
+	if old != nil {
+		s.heap = old.heap
+	}
 	s.open()
 	conn, err := ln.Accept()
 	require.NoError(t, err)
@@ -226,9 +227,18 @@ func TestSilenceReplacesNoTables(t *testing.T) {
 	require.NoError(t, conn.SetDeadline(time.Now().Add(soon)))
 	_, err = io.ReadFull(conn, make([]byte, stockReportBytes))
 	require.NoError(t, err)
+	return s, conn
+}
+
+// Proves that a node with a log of ours asks a silent master for its tables only once that has spoken as Apache's.
+func TestSilenceReplacesNoTables(t *testing.T) {
+	old := master(t, nil)
+	end := old.s.Written()
+	old.close()
+	s, conn := behindSilentMaster(t, old)
 	require.False(t, s.s.FollowsApache())
 
-	_, err = conn.Write(appendStockHeader(nil, end, 0))
+	_, err := conn.Write(appendStockHeader(nil, end, 0))
 	require.NoError(t, err)
 	eventually(t, s.s.FollowsApache, "the tables are wanted")
 	require.NoError(t, conn.Close())
@@ -236,18 +246,9 @@ func TestSilenceReplacesNoTables(t *testing.T) {
 
 // Proves that an empty slave has not reached a master that is only silent: that may be a slow one of ours, with a full log.
 func TestSilenceCompletesNoSlave(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	s := newNode(t, "a:1", both(speakStock, func(o *Options) { o.Slave, o.Master = true, ln.Addr().String() }))
-	s.open()
-	conn, err := ln.Accept()
-	require.NoError(t, err)
-	require.NoError(t, ln.Close())
-	require.NoError(t, conn.SetDeadline(time.Now().Add(soon)))
-	_, err = io.ReadFull(conn, make([]byte, stockReportBytes))
-	require.NoError(t, err)
+	s, conn := behindSilentMaster(t, nil)
 
-	_, err = s.s.Promote(t.Context(), true)
+	_, err := s.s.Promote(t.Context(), true)
 	require.ErrorContains(t, err, "never reached its master")
 	require.NoError(t, conn.Close())
 }

@@ -56,7 +56,8 @@ func find(name string) *event {
 	return nil
 }
 
-// hangs is how long a story may take on the real clock. One that takes longer holds a lock while it waits for time to pass.
+// hangs is how long a story may take on the real clock. One that takes longer holds a lock while it waits for time to
+// pass, or waits for something that never comes.
 // A raft group that waits for deletions twice takes over 20 s on a slow machine.
 const hangs = 3 * time.Minute
 
@@ -65,14 +66,7 @@ func play(t *testing.T, s story, next func(w *world) *event) (took time.Duration
 	var playing atomic.Pointer[world]
 	watch := time.AfterFunc(hangs, func() {
 		stacks := make([]byte, 16<<20)
-		all := strings.Split(string(stacks[:runtime.Stack(stacks, true)]), "\n\n")
-		stopping := slices.DeleteFunc(slices.Clone(all), func(stack string) bool { // only these stop the clock
-			return !strings.Contains(stack, "synctest bubble") || strings.Contains(stack, "(durable)")
-		})
-		if len(stopping) == 0 {
-			stopping = all
-		}
-		fmt.Fprintln(os.Stderr, strings.Join(stopping, "\n\n"))
+		fmt.Fprintf(os.Stderr, "%s\n", stacks[:runtime.Stack(stacks, true)])
 		if w := playing.Load(); w != nil {
 			fmt.Fprintln(os.Stderr, w.log.String()) // it names the events
 		}

@@ -286,3 +286,38 @@ func TestSaveMetaMarksGated(t *testing.T) {
 		require.Equal(t, name == "offsets", bytes.HasPrefix(l.Data, []byte(storage.MetaGated)), name)
 	}
 }
+
+// Proves that an append which reaches the log only after its leader has lost the lead gets an error, though no majority is left
+// to commit or truncate it. A broker's duties wait for their appends, and its stop for them.
+func TestAppendStoredAfterLostLead(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, engine.AsyncFlush, 3, func(_ string, o *Options) {
+		x := defaultTimes
+		x.Stall = 100 * time.Millisecond // the stall ends the lead long before the library's lease
+		o.times, o.HeartbeatTimeout = &x, 2*steady
+	})
+	old := c.leader()
+	disk := vfstest.NewGate()
+	c.tb.Cleanup(disk.Open)
+	c.fault[old.o.SelfID].Add(vfstest.Rule{Stall: disk})
+	c.isolate(old.o.SelfID, true)
+
+	// The library hangs in this entry, or in its sync, so the append waits in its queue.
+	old.instance.Load().raft.Barrier(0)
+	require.Eventually(t, func() bool { return old.storing.Load() != 0 }, patience, time.Millisecond)
+	tenure := old.prop.current()
+	done := make(chan error, 1)
+	a := &engine.Append{Record: record("t", 0, nil), Done: func(a *engine.Append) { done <- a.Err }}
+	_, err := old.SubmitFront(t.Context(), []*engine.Append{a})
+	require.NoError(t, err)
+	<-tenure.ctx.Done()
+	c.fault[old.o.SelfID].Clear()
+	disk.Open()
+
+	select {
+	case err := <-done:
+		require.Error(t, err)
+	case <-time.After(patience):
+		t.Fatal("the append still waits")
+	}
+}

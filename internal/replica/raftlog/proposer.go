@@ -65,6 +65,8 @@ type tenure struct {
 	ctx  context.Context // canceled when the period ends
 	end  context.CancelFunc
 	shut bool // a transfer is under way: no appends are taken
+
+	offered sync.Map // by a member's id, the end of the log at the last transfer to it
 }
 
 type proposal struct {
@@ -354,6 +356,10 @@ func (p *proposer) reap(context.Context) error {
 		if err != nil {
 			// If the batch is in the log, refuse does nothing: the engine completes its appends.
 			p.refuse(q.batch, p.refusal(err))
+			// It may have come there after stop, and without a majority nothing would ever commit or truncate it.
+			if p.current() == nil {
+				p.n.Abandon(engine.ErrIndeterminate)
+			}
 		} else {
 			took := time.Since(q.began)
 			p.n.hops.Ack.Add(took)

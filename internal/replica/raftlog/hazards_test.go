@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"reflect"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -108,6 +109,28 @@ func TestElectedAfterTransfer(t *testing.T) {
 	require.ErrorIs(t, <-settled, raft.ErrLeadershipTransferInProgress)
 	require.Eventually(t, func() bool { now := n.instance.Load(); return now != nil && now != in }, patience, time.Millisecond)
 	c.send("t", 0, "second")
+}
+
+// Hazard H18: proves that repeated transfers to a member that takes no entries leave none of them stuck in the library and
+// cost no restart of it, and that the member can lead once it has caught up.
+func TestRepeatedTransfer(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, engine.AsyncFlush, 3, steadily)
+	lead, cut := c.leader(), c.followers()[0].o.SelfID
+	in := lead.instance.Load()
+	c.isolate(cut, true)
+	require.Eventually(t, func() bool { // until the replication to it hangs
+		c.send("t", 0, "more")
+		return slices.ContainsFunc(lead.Status().Peers, func(p replication.Peer) bool { return p.Quiet < 0 })
+	}, patience, time.Millisecond)
+
+	for range 8 {
+		require.Error(t, lead.Transfer(t.Context(), cut))
+		require.Eventually(t, func() bool { return atomic.LoadInt32(transferring(in)) == 0 }, 10*steady, time.Millisecond)
+	}
+	require.True(t, in == lead.instance.Load(), "raft was restarted")
+	c.isolate(cut, false)
+	require.Eventually(t, func() bool { return c.leader().Transfer(t.Context(), cut) == nil }, patience, time.Millisecond)
 }
 
 // Hazard H13: proves that a heartbeat with a newer term does not change the term of a leader whose main goroutine is storing

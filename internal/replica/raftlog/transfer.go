@@ -72,6 +72,11 @@ func (n *Node) Transfer(ctx context.Context, id string) error {
 
 // transfer hands the leadership t to the member to. If that fails, this node takes appends again.
 func (n *Node) transfer(ctx context.Context, t *tenure, to leadership.Peer) error {
+	// The library's request to catch up from the last attempt may still be queued, and another would hang for good (hazard H18).
+	if end, ok := t.offered.Load(to.ID); ok && to.Written < end.(int64) {
+		return fmt.Errorf("hand leadership to %s: it has not caught up since the last attempt", to.ID)
+	}
+
 	// The library refuses entries during a transfer. Wait for the appends under way, so that their producers see no
 	// error.
 	n.prop.shut(true)
@@ -82,13 +87,17 @@ func (n *Node) transfer(ctx context.Context, t *tenure, to leadership.Peer) erro
 		n.o.Logger.Warn("leadership is handed over while appends are on their way", "error", err)
 	}
 
+	t.offered.Store(to.ID, n.Written())
 	err = t.in.do(func(r *raft.Raft) raft.Future {
 		return r.LeadershipTransferToServer(raft.ServerID(to.ID), raft.ServerAddress(to.Addr))
 	})
 	if err == nil {
 		err = n.await(ctx, func(st replication.Status) bool {
-			return st.Leader != "" && st.Leader != n.net.Self()
+			return st.Leader != "" && (st.Leader != n.net.Self() || st.Epoch > int64(t.term))
 		})
+	}
+	if err == nil && n.Status().Leader == n.net.Self() {
+		err = errors.New("this node has won the election")
 	}
 
 	if err != nil {

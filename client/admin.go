@@ -167,11 +167,7 @@ func (a *Admin) Brokers(ctx context.Context, cluster string) ([]string, error) {
 
 // brokersOf returns the addresses of a cluster's masters, and with slaves also those of its other nodes.
 func (a *Admin) brokersOf(ctx context.Context, cluster string, slaves bool) ([]string, error) {
-	info, err := a.Cluster(ctx)
-	if err != nil {
-		return nil, err
-	}
-	names, err := namesOf(info, cluster)
+	info, names, err := a.namesOf(ctx, cluster)
 	if err != nil {
 		return nil, err
 	}
@@ -192,14 +188,18 @@ func (a *Admin) brokersOf(ctx context.Context, cluster string, slaves bool) ([]s
 	return out, nil
 }
 
-// namesOf returns the broker names of a cluster, sorted.
-func namesOf(info *protocol.ClusterInfo, cluster string) ([]string, error) {
+// namesOf returns all brokers, and the sorted names of those in a cluster.
+func (a *Admin) namesOf(ctx context.Context, cluster string) (*protocol.ClusterInfo, []string, error) {
+	info, err := a.Cluster(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
 	names, ok := info.ClusterAddrTable[cluster]
 	if !ok {
 		clusters := slices.Sorted(maps.Keys(info.ClusterAddrTable))
-		return nil, fmt.Errorf("cluster %s: %w: there are %v", cluster, ErrNotFound, clusters)
+		return nil, nil, fmt.Errorf("cluster %s: %w: there are %v", cluster, ErrNotFound, clusters)
 	}
-	return slices.Sorted(slices.Values(names)), nil
+	return info, slices.Sorted(slices.Values(names)), nil
 }
 
 // eachBroker runs f for one address of every broker that has the topic: the master, else a slave.

@@ -20,11 +20,7 @@ const (
 // DeleteTopics is [Admin.DeleteTopic] for many topics. A broker of ours deletes thousands in one step; others get a
 // request for each. After an error some topics may be gone, and the same call deletes the rest.
 func (a *Admin) DeleteTopics(ctx context.Context, cluster string, topics []string) error {
-	info, err := a.Cluster(ctx)
-	if err != nil {
-		return err
-	}
-	names, err := namesOf(info, cluster)
+	info, names, err := a.namesOf(ctx, cluster)
 	if err != nil {
 		return err
 	}

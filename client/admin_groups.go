@@ -181,7 +181,7 @@ func (a *Admin) Subscription(
 	ctx context.Context,
 	addr, group, topic string,
 ) (*protocol.SubscriptionData, error) {
-	h := &codec.QuerySubscriptionHeader{Group: group, Topic: topic}
+	h := &codec.QueryConsumeTimeSpanHeader{Group: group, Topic: topic}
 	resp, err := a.call(ctx, addr, codec.RequestQuerySubscriptionByConsumer, h, nil)
 	s, err := decode[codec.QuerySubscriptionResponseBody](resp, err)
 	if err != nil {

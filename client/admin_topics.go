@@ -193,11 +193,7 @@ func (a *Admin) DeleteTopicRoute(ctx context.Context, topic, cluster string) err
 // nodes of a broker name follow its master. If a broker refuses, or a name has no master now, the route stays because
 // the topic is still there.
 func (a *Admin) DeleteTopic(ctx context.Context, cluster, topic string) error {
-	info, err := a.Cluster(ctx)
-	if err != nil {
-		return err
-	}
-	names, err := namesOf(info, cluster)
+	info, names, err := a.namesOf(ctx, cluster)
 	if err != nil {
 		return err
 	}

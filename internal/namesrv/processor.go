@@ -221,7 +221,7 @@ func (n *NameServer) registerBroker(
 func (n *NameServer) unregisterBroker(
 	_ *remoting.Conn,
 	req *codec.Command,
-	h *codec.UnregisterBrokerHeader,
+	h *codec.BrokerHeader,
 ) *codec.Command {
 	n.routes.unregister(brokerKey{h.BrokerName, h.BrokerAddr}, req.GetString(retire.ExtRetired) == "true")
 	return succeed(req, nil, nil)
@@ -230,7 +230,7 @@ func (n *NameServer) unregisterBroker(
 func (n *NameServer) queryDataVersion(
 	c *remoting.Conn,
 	req *codec.Command,
-	h *codec.QueryDataVersionHeader,
+	h *codec.BrokerHeader,
 ) *codec.Command {
 	var theirs protocol.DataVersion
 	if err := codec.DecodeBody(req.Body, &theirs); err != nil {

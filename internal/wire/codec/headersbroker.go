@@ -176,9 +176,6 @@ type QueryConsumeTimeSpanHeader struct {
 	Group string `ext:"group,required"`
 }
 
-// QuerySubscriptionHeader is the header of QUERY_SUBSCRIPTION_BY_CONSUMER.
-type QuerySubscriptionHeader = QueryConsumeTimeSpanHeader
-
 // GetConsumerStatusHeader is the header of INVOKE_BROKER_TO_GET_CONSUMER_STATUS and of
 // GET_CONSUMER_STATUS_FROM_CLIENT.
 type GetConsumerStatusHeader struct {

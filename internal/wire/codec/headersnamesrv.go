@@ -29,17 +29,14 @@ type RegisterBrokerResponse struct {
 	ExternalAddress string `ext:"externalAddress"` // as registered, if the name server has an external port
 }
 
-// UnregisterBrokerHeader is the header of UNREGISTER_BROKER, and of QUERY_DATA_VERSION
+// BrokerHeader is the header of UNREGISTER_BROKER, and of QUERY_DATA_VERSION
 // (UnRegisterBrokerRequestHeader, QueryDataVersionRequestHeader).
-type UnregisterBrokerHeader struct {
+type BrokerHeader struct {
 	BrokerName  string `ext:"brokerName,required"`
 	BrokerAddr  string `ext:"brokerAddr,required"`
 	ClusterName string `ext:"clusterName,required"`
 	BrokerID    int64  `ext:"brokerId,required"`
 }
-
-// QueryDataVersionHeader is the header of QUERY_DATA_VERSION.
-type QueryDataVersionHeader = UnregisterBrokerHeader
 
 // QueryDataVersionResponse reports whether the name server has another version than the broker.
 type QueryDataVersionResponse struct {

@@ -400,22 +400,28 @@ func (r *Registrar) bind(ctx context.Context, conn *remoting.Conn) error {
 	return nil
 }
 
-// Outdated reports whether a name server has an old version of the topics. The request also counts as a heartbeat.
-func (r *Registrar) Outdated(ctx context.Context, conn *remoting.Conn) bool {
+// request returns a request with a header that names this broker.
+func (r *Registrar) request(code codec.RequestCode, id int64) *codec.Command {
 	c := r.Conf()
-	id, epoch := r.Identity()
-	req := codec.NewRequest(codec.RequestQueryDataVersion)
-	codec.EncodeExt(req, &codec.QueryDataVersionHeader{
+	req := codec.NewRequest(code)
+	codec.EncodeExt(req, &codec.BrokerHeader{
 		BrokerName:  c.BrokerName,
 		BrokerAddr:  c.Address(c.BrokerIP1, c.ListenPort),
 		ClusterName: c.BrokerClusterName,
 		BrokerID:    id,
 	})
+	return req
+}
+
+// Outdated reports whether a name server has an old version of the topics. The request also counts as a heartbeat.
+func (r *Registrar) Outdated(ctx context.Context, conn *remoting.Conn) bool {
+	id, epoch := r.Identity()
+	req := r.request(codec.RequestQueryDataVersion, id)
 	version := r.Topics.DataVersion()
 	version.StateVersion = epoch
 	req.Body = codec.EncodeBody(version)
 
-	ctx, cancel := context.WithTimeout(ctx, c.RegisterTimeout)
+	ctx, cancel := context.WithTimeout(ctx, r.Conf().RegisterTimeout)
 	defer cancel()
 	resp, err := conn.Call(ctx, req)
 	if err != nil || resp.Err() != nil {
@@ -604,15 +610,8 @@ func (r *Registrar) register(
 
 // unregister removes the broker from the name server at addr.
 func (r *Registrar) unregister(ctx context.Context, addr string) error {
-	c := r.Conf()
 	id, _ := r.Identity()
-	req := codec.NewRequest(codec.RequestUnregisterBroker)
-	codec.EncodeExt(req, &codec.UnregisterBrokerHeader{
-		BrokerName:  c.BrokerName,
-		BrokerAddr:  c.Address(c.BrokerIP1, c.ListenPort),
-		ClusterName: c.BrokerClusterName,
-		BrokerID:    id,
-	})
+	req := r.request(codec.RequestUnregisterBroker, id)
 	if r.meta != nil && r.meta.Retiring() {
 		req.Add(retire.ExtRetired, "true")
 	}

@@ -176,7 +176,7 @@ func (svc *Service) allProducers(x *rpc.Exchange, _ *rpc.NoHeader) error {
 }
 
 // subscription answers 345.
-func (svc *Service) subscription(x *rpc.Exchange, h *codec.QuerySubscriptionHeader) error {
+func (svc *Service) subscription(x *rpc.Exchange, h *codec.QueryConsumeTimeSpanHeader) error {
 	return x.Body(codec.QuerySubscriptionResponseBody{
 		Group:            h.Group,
 		Topic:            h.Topic,

@@ -4,6 +4,7 @@ package scaling
 
 import (
 	"context"
+	"net/url"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -26,14 +27,22 @@ type call struct {
 }
 
 func (w *world) pages() {
+	c := w.connect()
+	consumer := must(c.NewPushConsumer(client.PushConsumerOptions{Group: "shown", Handler: ignore}))
+	require.NoError(w.b, consumer.Subscribe("topic-1", client.Expression{}))
+	require.NoError(w.b, consumer.Start(w.ctx))
+	defer func() { require.NoError(w.b, c.Close(w.ctx)) }()
+
 	for _, c := range []call{
 		{one, "/healthz"}, {one, "/readyz"}, {all, "/metrics"}, {one, "/"}, {one, "/config?node=" + w.node.Addr}, {one, "/clients"},
 		{all, "/topics"}, {one, "/topic?name=topic-1"}, {all, "/topic?name=orders"}, {all, "/groups"}, {one, "/group?name=group-1"},
 		{one, "/messages?topic=orders"}, {one, "/messages?topic=orders&key=first"}, {all, "/message?topic=orders&at=" + w.sent.OffsetID},
 		{one, "/trace?id=" + w.sent.ID}, {one, "/dead?group=billing"}, {all, "/dead/export?group=billing"}, {one, "/lite?topic=chats"},
-		{all, "/users"}, {one, "/lite?topic=chats&name=chat-1"},
+		{all, "/users"}, {one, "/lite?topic=chats&name=chat-1"}, {one, "/user?cluster=DefaultCluster&name=user-1"},
+		{one, "/client?group=shown&id=" + url.QueryEscape(c.ID())},
 	} {
-		w.time("GET "+c.text, c.work, func() {
+		name, _, _ := strings.Cut(c.text, "&id=")
+		w.time("GET "+name, c.work, func() {
 			if _, err := w.node.Page(w.ctx, c.text); err != nil {
 				w.b.Logf("%s: %.200v", c.text, err)
 			}
@@ -41,9 +50,12 @@ func (w *world) pages() {
 	}
 }
 
-// untimed has the commands that need another world, or do not end.
-var untimed = strings.Fields(`bucket electMaster getSyncStateSet promote raftPeer raftStatus transferLeader copyAcl
-	startMonitoring resumeCheckHalfMessage completion help ready store`)
+// elsewhere has the commands that need another world, and untimed those that do not end, read no broker's state, or need an
+// expired transaction.
+var (
+	elsewhere = strings.Fields("bucket electMaster getSyncStateSet promote raftPeer raftStatus transferLeader copyAcl store")
+	untimed   = strings.Fields("startMonitoring completion help ready resumeCheckHalfMessage")
+)
 
 // The changes come after the reads, and the deletions last.
 var commands = []call{
@@ -85,7 +97,7 @@ func (w *world) commands() {
 	_, help, _ = strings.Cut(help, "Clusters and brokers:")
 	for _, f := range regexp.MustCompile(`(?m)^  ([a-zA-Z]+)  `).FindAllStringSubmatch(help, -1) {
 		timed := slices.ContainsFunc(commands, func(c call) bool { return strings.Fields(c.text)[0] == f[1] })
-		assert.True(w.b, timed || slices.Contains(untimed, f[1]), "mqadmin %s has no row", f[1])
+		assert.True(w.b, timed || slices.Contains(slices.Concat(elsewhere, untimed), f[1]), "mqadmin %s has no row", f[1])
 	}
 
 	consumer := must(w.client.NewPushConsumer(client.PushConsumerOptions{Group: "online", Handler: ignore}))
@@ -97,7 +109,7 @@ func (w *world) commands() {
 		"NAMES":    w.file("topics.txt", "", "listed-%d", "", topics/10),
 		"GROUPS":   w.file("groups.json", "[", `{"groupName":"listed-%d"}`, "]", groups),
 		"DECLARED": w.file("declared.yaml", "topics:\n", "- {name: declared-%d, queues: 4}", "", topics/10),
-		"ACCOUNTS": w.file("acl.yml", "accounts:\n", "- {accessKey: account-%d, secretKey: a-long-secret, topicPerms: [orders=PUB]}", "", users),
+		"ACCOUNTS": w.accounts(),
 	}
 	for _, c := range commands {
 		var args []string
@@ -110,6 +122,11 @@ func (w *world) commands() {
 		w.admin(c, append(args, "-n", w.cluster.NameServer)...)
 	}
 	require.NoError(w.b, w.client.Close(w.ctx))
+}
+
+// accounts returns the path of a file for importAcl.
+func (w *world) accounts() string {
+	return w.file("acl.yml", "accounts:\n", "- {accessKey: account-%d, secretKey: a-long-secret, topicPerms: [orders=PUB]}", "", users)
 }
 
 // admin times a command. One that finds nothing to show may exit with 1.

@@ -17,6 +17,9 @@ import (
 
 	"github.com/olekukonko/tablewriter"
 	"github.com/stretchr/testify/require"
+
+	"rmq/internal/lab/cluster"
+	"rmq/replication/modes"
 )
 
 const factor = 100
@@ -60,25 +63,33 @@ func BenchmarkScaling(b *testing.B) {
 	only := regexp.MustCompile(os.Getenv("RMQ_CELLS"))
 	var rows []*row
 	for _, scale := range []int{1, factor} {
-		w := newWorld(b, scale)
 		next := 0
-		w.time = func(name string, does work, call func()) {
-			if !only.MatchString(name) {
-				return
+		build := func(spec cluster.Spec) *world {
+			w := newWorld(b, scale, spec)
+			w.time = func(name string, does work, call func()) {
+				if !only.MatchString(name) {
+					return
+				}
+				c := w.measure(call)
+				if scale == 1 {
+					rows = append(rows, &row{name: name, work: does, small: c})
+					return
+				}
+				rows[next].large = c
+				next++
 			}
-			c := w.measure(call)
-			if scale == 1 {
-				rows = append(rows, &row{name: name, work: does, small: c})
-				return
-			}
-			rows[next].large = c
-			next++
+			return w
 		}
+		w := build(cluster.Spec{})
 		w.pages()
 		w.clientCalls()
 		w.commands()
 		w.offlineTools()
+		w.migration()
 		w.libraryCalls()
+		build(cluster.Spec{Repl: modes.Raft}).raftCommands()
+		build(cluster.Spec{Repl: modes.Sync}).pairCommands()
+		build(cluster.Spec{Conf: bucketKeys(b.TempDir())}).bucketCommands()
 	}
 
 	slices.SortStableFunc(rows, func(a, b *row) int { return cmp.Compare(b.excess(), a.excess()) })

@@ -61,12 +61,11 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-func newWorld(b *testing.B, scale int) *world {
+func newWorld(b *testing.B, scale int, spec cluster.Spec) *world {
 	w := &world{b: b, ctx: b.Context(), scale: scale, dir: b.TempDir()}
 	b.Chdir(w.dir) // consumerStatus writes there
-	w.cluster = must(cluster.Start(w.ctx, programs, b.TempDir(), cluster.Spec{Flush: "sync", Repl: "none", Pages: true}))
-	b.Cleanup(w.cluster.Kill)
-	w.node = w.cluster.Nodes[0]
+	w.cluster = w.start(spec)
+	w.node = must(w.cluster.Leader(w.ctx))
 	w.client = w.connect()
 	w.producer = must(w.client.NewProducer(client.ProducerOptions{Group: "checkout"}))
 
@@ -117,9 +116,19 @@ func newWorld(b *testing.B, scale int) *world {
 	// The broker writes its queues and tables in the background, which would count for the first rows.
 	require.NoError(b, w.client.Close(w.ctx))
 	require.NoError(b, w.cluster.Restart(w.ctx))
+	w.node = must(w.cluster.Leader(w.ctx))
 	w.client = w.connect()
 	w.producer = must(w.client.NewProducer(client.ProducerOptions{Group: "checkout"}))
 	return w
+}
+
+// start returns a cluster that runs until the benchmark ends.
+func (w *world) start(spec cluster.Spec) *cluster.Cluster {
+	spec.Flush = "sync"
+	spec.Pages = true
+	c := must(cluster.Start(w.ctx, programs, w.b.TempDir(), spec))
+	w.b.Cleanup(c.Kill)
+	return c
 }
 
 func (w *world) connect() *client.Client {

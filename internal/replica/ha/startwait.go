@@ -9,7 +9,6 @@ import (
 	"rmq/internal/base/run"
 	"rmq/internal/replica/ha/internal/failover"
 	"rmq/internal/replica/ha/internal/role"
-	"rmq/replication"
 )
 
 // The start-up wait. An operator may promote a slave while its master is down, and then start the old master with its
@@ -145,6 +144,7 @@ func (s *Service) reportAndWait(ctx context.Context, peer side) error {
 }
 
 // checkEnd keeps a starting master read-only if peer has more of its log. A new epoch would truncate the peer.
+// This holds for an asynchronous master after a power cut too: a synced page that its disk has lost looks the same.
 func (s *Service) checkEnd(peer side) error {
 	s.roles.mu.Lock() // the wait does not end meanwhile
 	defer s.roles.mu.Unlock()
@@ -152,11 +152,9 @@ func (s *Service) checkEnd(peer side) error {
 		return nil
 	}
 	me := s.ownSide()
-	onlyCut := s.Recovery().Rebooted && s.Stats().Repairs == 0
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// Only a power cut that has left the rest intact explains why an asynchronous master lacks what its slave has.
-	if !decide(me, peer).Ahead || s.rec.Lost || s.mode != replication.Sync && !s.o.Failover && onlyCut {
+	if !decide(me, peer).Ahead || s.rec.Lost {
 		return nil
 	}
 	rec := s.rec

@@ -1,8 +1,13 @@
 package raftlog
 
 import (
+	"context"
+	"errors"
 	"sync/atomic"
 	"time"
+
+	"rmq/internal/replica/raftlog/internal/identity"
+	"rmq/internal/replica/raftlog/internal/storage"
 )
 
 // A log can lack acknowledged entries only after a member has voted in spite of its amnesia, see [identity.Admission]. Such a
@@ -59,4 +64,29 @@ func (g *gaps) noteLeader() {
 // MayLack reports, once, whether this log may lack acked messages because too many members have lost power.
 func (n *Node) MayLack() bool {
 	return n.gaps.pending.take()
+}
+
+// DeleteRange makes a member without a vote follow the group across a gap. The longest log is chosen among the voters, so this
+// member may have committed entries that they have all lost. No commit has relied on its copy of them.
+func (l patientLog) DeleteRange(low, high uint64) error {
+	err := l.LogStore.DeleteRange(low, high)
+	if in := l.n.instance.Load(); errors.Is(err, storage.ErrCommitted) && in != nil && !identity.HasVoter(in.servers(), l.n.net.Self()) {
+		l.n.background("retract", func(context.Context) { l.n.retract(in, low) })
+	}
+	return err
+}
+
+// retract truncates the log from index on, unless in has been replaced: the log may have other entries there by now.
+func (n *Node) retract(in *instance, index uint64) {
+	n.raftMu.Lock()
+	defer n.raftMu.Unlock()
+	if n.instance.Load() != in || n.closing.Load() {
+		return
+	}
+	n.o.Logger.Warn("the voters have lost entries that this member has: it truncates them too", "from", index)
+	err := errors.Join(n.stopRaftLocked(), storage.Retract(n.snaps, index))
+	n.committed.Store(0)
+	if err = errors.Join(err, n.startRaft()); err != nil {
+		n.fatal(err)
+	}
 }

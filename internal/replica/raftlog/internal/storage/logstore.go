@@ -527,6 +527,9 @@ func (s *LogStore) inline(kind FrameType, data []byte) bool {
 	return false
 }
 
+// ErrCommitted is the cause when [LogStore.DeleteRange] is asked for committed entries.
+var ErrCommitted = errors.New("this node or its leader has lost what was committed; stop it, and compare the logs of the raft group")
+
 // DeleteRange implements raft.LogStore: it cuts the tail that begins with low. It never cuts committed entries,
 // and leaves the front of the log to retention.
 func (s *LogStore) DeleteRange(low, high uint64) error {
@@ -545,9 +548,7 @@ func (s *LogStore) DeleteRange(low, high uint64) error {
 		return fmt.Errorf("BUG: entries %d to %d of %d cannot be deleted: retention removes the front",
 			low, high, last)
 	case low <= commit && (s.doubted.Load() == 0 || low < s.doubted.Load()):
-		return fmt.Errorf("entries from %d on are to be deleted, but %d is committed: "+
-			"this node or its leader has lost what was committed; "+
-			"stop it, and compare the logs of the raft group", low, commit)
+		return fmt.Errorf("entries from %d on are to be deleted, but %d is committed: %w", low, commit, ErrCommitted)
 	}
 	if err := s.cut(low); err != nil {
 		return fmt.Errorf("delete entries from %d on: %w", low, err)

@@ -216,17 +216,39 @@ func (s *SnapshotStore) compare() error {
 				return err
 			}
 		}
-		if err := errors.Join(x.file.remove(), s.fs.SyncDir(s.dir)); err != nil {
+		if err := s.removeFrom(x.Index); err != nil {
 			return err
 		}
-		s.list = s.list[1:]
-		s.ahead = cmp.Or(s.ahead, x)
 	}
 
 	for _, x := range s.list {
 		s.log.members.learn(membership{x.ConfigIndex, x.Config})
 	}
 	return nil
+}
+
+// removeFrom removes the snapshots that cover the entry index.
+func (s *SnapshotStore) removeFrom(index uint64) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for len(s.list) > 0 && s.list[0].Index >= index {
+		if err := errors.Join(s.list[0].file.remove(), s.fs.SyncDir(s.dir)); err != nil {
+			return err
+		}
+		s.ahead = cmp.Or(s.ahead, s.list[0])
+		s.list = s.list[1:]
+	}
+	return nil
+}
+
+// Retract truncates the log from a committed entry on, and removes the snapshots that cover it. Raft does not run.
+func Retract(s *SnapshotStore, index uint64) error {
+	if err := s.removeFrom(index); err != nil {
+		return err
+	}
+	s.log.mu.Lock()
+	defer s.log.mu.Unlock()
+	return s.log.cut(index)
 }
 
 // Covered returns the last entry that a snapshot or the start of the log shows as committed.

@@ -305,3 +305,34 @@ func TestFailedSyncOutlivesRestarts(t *testing.T) {
 	require.Eventually(t, func() bool { return n.net.Self() == serverid.New(id, 2) && n.mayVote() }, patience, time.Millisecond)
 	c.same()
 }
+
+// Proves that a running member without a vote follows a group whose voters have lost entries that it has applied, and
+// has a snapshot of.
+func TestLearnerFollowsAcrossGap(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, engine.AsyncFlush, 1, func(id string, o *Options) {
+		quick(id, o)
+		o.AfterTotalPowerLoss = LongestLog
+	})
+	learner := c.addMember("n1", false)
+	require.NoError(t, c.node("n0").Flush(t.Context()))
+	c.mu.Lock()
+	synced := c.disks["n0"].KillImage()
+	c.mu.Unlock()
+	for range 5 {
+		c.send("t", 0, "lost")
+	}
+	c.caughtUp()
+	require.Eventually(t, func() bool { return storage.Covered(learner.snaps) >= learner.logs.Committed() }, patience, time.Millisecond)
+
+	c.kill("n0", true, 0)
+	c.mu.Lock()
+	c.disks["n0"] = synced
+	c.boots["n0"] = "boot-2"
+	c.mu.Unlock()
+	c.start("n0")
+	for range 8 {
+		c.send("t", 0, "after the gap")
+	}
+	c.same()
+}

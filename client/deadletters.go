@@ -25,7 +25,7 @@ func (a *Admin) ConsumeAgain(ctx context.Context, group string, m *MessageExt) e
 		DelayLevel:        soon,
 		OriginMsgID:       m.OffsetID(),
 		OriginTopic:       m.Topic,
-		MaxReconsumeTimes: ptr(int32(m.ReconsumeTimes + 1)),
+		MaxReconsumeTimes: new(int32(m.ReconsumeTimes + 1)),
 	}
 	_, err := a.callHolder(ctx, m, codec.RequestConsumerSendMsgBack, h)
 	if hasCode(err, protocol.ResponseNoMessage) {

@@ -154,7 +154,7 @@ func (p *PushConsumer) giveBack(ctx context.Context, m *MessageExt, level int) b
 		DelayLevel:        int32(level),
 		OriginMsgID:       m.OffsetID(),
 		OriginTopic:       m.Topic,
-		MaxReconsumeTimes: ptr(int32(p.maxReconsume())),
+		MaxReconsumeTimes: new(int32(p.maxReconsume())),
 	}
 	err := errSilent
 	if !p.c.isSilent(m.Queue.BrokerName) { // or the wait would occupy one handler after the other
@@ -172,10 +172,6 @@ func (p *PushConsumer) giveBack(ctx context.Context, m *MessageExt, level int) b
 		return false
 	}
 	return true
-}
-
-func ptr[T any](v T) *T {
-	return &v
 }
 
 // resend sends a copy of m to the retry topic of the group, at any broker (sendMessageBackAsNormalMessage).

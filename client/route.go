@@ -256,13 +256,13 @@ func (t *routeTable) lock(topic string) gate {
 func (c *Client) fetchRoute(ctx context.Context, topic string) (*protocol.TopicRouteData, error) {
 	h := &codec.GetRouteInfoHeader{
 		Topic:                  topic,
-		AcceptStandardJSONOnly: ptr(true),
-		FollowsLeader:          ptr(true),
-		InternalAddrs:          ptr(true),
+		AcceptStandardJSONOnly: new(true),
+		FollowsLeader:          new(true),
+		InternalAddrs:          new(true),
 	}
 	if c.opt.Zone != "" {
 		h.ZoneName = c.opt.Zone
-		h.ZoneMode = ptr(true)
+		h.ZoneMode = new(true)
 	}
 	resp, err := c.callNameServer(ctx, codec.RequestGetRouteInfoByTopic, h, nil)
 	if hasCode(err, protocol.ResponseTopicNotExist) {

@@ -173,7 +173,7 @@ func (s *starts) anyStored(ctx context.Context, queues []MessageQueue) bool {
 	var stored atomic.Bool
 	_ = s.c.tryQueues(ctx, queues, func(ctx context.Context, q MessageQueue) error { // none fails
 		query := func(id int32) error {
-			h := &codec.QueryOffsetHeader{ConsumerGroup: s.group, Topic: q.Topic, QueueID: id, SetZeroIfNotFound: ptr(false)}
+			h := &codec.QueryOffsetHeader{ConsumerGroup: s.group, Topic: q.Topic, QueueID: id, SetZeroIfNotFound: new(false)}
 			_, err := s.c.callReplica(ctx, q, codec.RequestQueryConsumerOffset, h)
 			return err
 		}

@@ -95,7 +95,7 @@ func TestScripts(t *testing.T) {
 					Reps: 8, Seed: 1, DurS: 3, Speed: func(results.Cell, int) float64 { return speed },
 					Edit: func(r *results.Rep) {
 						if len(args) > 2 {
-							r.Closed.Resources.StealS = results.Ptr(r.Closed.MeasuredS)
+							r.Closed.Resources.StealS = new(r.Closed.MeasuredS)
 						}
 					},
 				})
@@ -178,7 +178,7 @@ func (c *counter) Write(b []byte) (int, error) { *c++; return len(b), nil }
 // Proves that --strict fails a run that was disturbed, by the gates that it names only.
 func TestStrictRun(t *testing.T) {
 	st, err := resultstest.Write(filepath.Join(t.TempDir(), "run"), resultstest.Options{Reps: 1, DurS: 1, Edit: func(r *results.Rep) {
-		r.Closed.Resources.StealS = results.Ptr(r.Closed.MeasuredS)
+		r.Closed.Resources.StealS = new(r.Closed.MeasuredS)
 	}})
 	require.NoError(t, err)
 	load := func() *results.Run {

@@ -60,8 +60,7 @@ func (x *trial) keepDown(n *cluster.Node) {
 	x.stopLoad()
 	if mode := x.cluster.Spec.Mode(); n == x.leader && !mode.FailsOver() {
 		x.mayLose = x.mayLose || mode.Lags()
-		promote := codec.NewRequest(codec.RequestPromoteReplica)
-		codec.EncodeExt(promote, codec.PromoteHeader{AcceptLoss: true})
+		promote := codec.RequestWith(codec.RequestPromoteReplica, codec.PromoteHeader{AcceptLoss: true})
 		check(x.T, cluster.Ask(x.Context(), x.client, x.anyFollower().Addr, promote, nil))
 	} else {
 		x.goOnWithout(n)

@@ -119,8 +119,7 @@ func (x *trial) await(what string, try func() error) {
 }
 
 func (x *trial) createTopic() error {
-	req := codec.NewRequest(codec.RequestUpdateAndCreateTopic)
-	codec.EncodeExt(req, codec.CreateTopicHeader{
+	req := codec.RequestWith(codec.RequestUpdateAndCreateTopic, codec.CreateTopicHeader{
 		Topic:           topic,
 		DefaultTopic:    "TBW102",
 		ReadQueueNums:   queues,

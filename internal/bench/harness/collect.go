@@ -235,7 +235,7 @@ func diff[T int64 | float64](a, b *T) *T {
 	if a == nil || b == nil {
 		return nil
 	}
-	return results.Ptr(*b - *a)
+	return new(*b - *a)
 }
 
 // resources returns the differences between a and b, the ends of the measured phase. first and last are from before
@@ -281,22 +281,22 @@ func (p *partRun) resources(a, b, first, last *snapshot) results.Resources {
 	} else if gen := p.generatorCPU(span); gen != nil {
 		res.GenCPUS = gen
 		if !p.wl.Cell.Networked() {
-			res.EngineCPUS = results.Ptr(max(0, proc-*gen))
+			res.EngineCPUS = new(max(0, proc-*gen))
 		}
 	}
 	outside := p.targetUse(&res, a, b)
 	if res.HostCPUS != nil {
-		res.ForeignCPUS = results.Ptr(max(0, *res.HostCPUS-proc-outside))
+		res.ForeignCPUS = new(max(0, *res.HostCPUS-proc-outside))
 	}
 
 	if a.mhz != nil && b.mhz != nil {
 		f := *b.mhz / *a.mhz - 1
-		res.FreqChange = results.Ptr(max(f, -f))
+		res.FreqChange = new(max(f, -f))
 	}
 	// Round(0) strips the monotonic reading, so wall - mono shows any step of the wall clock.
 	wall := b.wall.Round(0).Sub(a.wall.Round(0))
 	mono := b.wall.Sub(a.wall)
-	res.ClockStepUS = results.Ptr(float64(wall-mono) / 1e3)
+	res.ClockStepUS = new(float64(wall-mono) / 1e3)
 
 	for i := range p.snaps {
 		s := &p.snaps[i]
@@ -330,8 +330,8 @@ func (p *partRun) targetUse(res *results.Resources, a, b *snapshot) (cpu float64
 	}
 
 	cpu = float64(*ns) / 1e9
-	res.TargetCPUS = results.Ptr(cpu)
-	res.EngineCPUS = results.Ptr(cpu)
+	res.TargetCPUS = new(cpu)
+	res.EngineCPUS = new(cpu)
 	res.CompileCPUS = compileSeconds(a, b)
 	res.TargetSyscalls = diff(a.target.Syscalls, b.target.Syscalls)
 	for i := range p.snaps {
@@ -451,10 +451,10 @@ func (p *partRun) deviceShares(res *results.Resources, first, last *snapshot) {
 		}
 	}
 
-	res.DevFinalBytes = results.Ptr(int64(float64(written-prep)*share) + res.PrepareBytes)
+	res.DevFinalBytes = new(int64(float64(written-prep)*share) + res.PrepareBytes)
 	if own != nil && res.DevWriteBytes != nil && *dev > 0 && p.turn == 0 {
 		foreign := float64(*dev-written) / float64(*dev)
-		res.ForeignDevBytes = results.Ptr(int64(foreign * float64(*res.DevWriteBytes)))
+		res.ForeignDevBytes = new(int64(foreign * float64(*res.DevWriteBytes)))
 	}
 }
 
@@ -479,7 +479,7 @@ func (p *partRun) generatorCPU(span float64) *float64 {
 		load := seconds(p.win.t1.Load() - w.base)
 		ns += float64(w.makeNs) * span / load
 	}
-	return results.Ptr(ns / 1e9)
+	return new(ns / 1e9)
 }
 
 // series makes the rows and histograms of every second.
@@ -577,7 +577,7 @@ func (p *partRun) systemRow(row *results.Row, iv interval, open bool) {
 		if v == nil {
 			return nil
 		}
-		return results.Ptr(float64(*v) / span)
+		return new(float64(*v) / span)
 	}
 	if open {
 		row.Offered = float64(b.due-a.due) / span

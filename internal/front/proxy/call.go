@@ -101,8 +101,7 @@ func (s *Server) serve(method *grpc.StreamDesc, stream grpc.ServerStream) (err e
 	defer c.release()
 
 	err = method.Handler(s, c)
-	var no *rejection
-	if errors.As(err, &no) {
+	if no, ok := errors.AsType[*rejection](err); ok {
 		// Every response has its status in field 1, so one type serves all methods.
 		return c.SendMsg(&v2.HeartbeatResponse{Status: no.status})
 	}

@@ -207,8 +207,7 @@ func (c *client) leave(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), answerTime)
 	defer cancel()
 	run.Each(len(links), func(i int) {
-		req := codec.NewRequest(codec.RequestUnregisterClient)
-		codec.EncodeExt(req, codec.UnregisterClientHeader{ClientID: c.id, ConsumerGroup: group})
+		req := codec.RequestWith(codec.RequestUnregisterClient, codec.UnregisterClientHeader{ClientID: c.id, ConsumerGroup: group})
 		req.AddBool(codec.ExtRelease, true)
 		_, _ = c.ask(ctx, links[i], req) // without it the messages come again later
 	})

@@ -100,9 +100,7 @@ func (r *receiving) request(poll time.Duration, maxBytes int64) *codec.Command {
 	if r.lite {
 		return r.liteRequest(&h)
 	}
-	req := codec.NewRequest(codec.RequestPopMessage)
-	codec.EncodeExt(req, h)
-	return req
+	return codec.RequestWith(codec.RequestPopMessage, h)
 }
 
 // The states of the answer to a pop. The first change decides who takes care of its messages.
@@ -160,8 +158,7 @@ func (r *receiving) wait(ctx context.Context, poll time.Duration, reserved int64
 
 // cancel ends the wait of a pop at its broker.
 func (r *receiving) cancel(l *remoting.Conn, opaque int32) {
-	req := codec.NewRequest(codec.RequestCancelPop)
-	codec.EncodeExt(req, codec.CancelPopHeader{
+	req := codec.RequestWith(codec.RequestCancelPop, codec.CancelPopHeader{
 		ConsumerGroup: r.group,
 		Topic:         r.topic,
 		Opaque:        opaque,

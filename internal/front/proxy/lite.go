@@ -151,8 +151,7 @@ func (c *client) leaveLite(ctx context.Context) {
 // liteRequest builds the pop for a client's lite topics.
 func (r *receiving) liteRequest(h *codec.PopMessageHeader) *codec.Command {
 	push := h.Hold != ""
-	req := codec.NewRequest(codec.RequestPopLiteMessage)
-	codec.EncodeExt(req, codec.PopLiteHeader{
+	return codec.RequestWith(codec.RequestPopLiteMessage, codec.PopLiteHeader{
 		ClientID:      r.c.id,
 		ConsumerGroup: r.group,
 		Topic:         r.topic,
@@ -166,7 +165,6 @@ func (r *receiving) liteRequest(h *codec.PopMessageHeader) *codec.Command {
 		// A push consumer keeps the order within a batch only if its group is orderly.
 		OneEach: push && !h.Order,
 	})
-	return req
 }
 
 // lose notifies the client that another member of its group has taken a lite topic.

@@ -27,8 +27,7 @@ func (s *Server) query(
 ) error {
 	ctx, cancel := context.WithTimeout(ctx, metadataWait)
 	defer cancel()
-	req := codec.NewRequest(code)
-	codec.EncodeExt(req, header)
+	req := codec.RequestWith(code, header)
 	if !s.signAsNode(req) {
 		c.sign(req)
 	}

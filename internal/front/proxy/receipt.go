@@ -106,8 +106,7 @@ func parseReceipt(text string) (*receipt, bool) {
 
 // ack builds the request that ends the message for a group.
 func (r *receipt) ack(group, topic string, deadLetter bool) *codec.Command {
-	req := codec.NewRequest(codec.RequestAckMessage)
-	codec.EncodeExt(req, codec.AckMessageHeader{
+	return codec.RequestWith(codec.RequestAckMessage, codec.AckMessageHeader{
 		ConsumerGroup: group,
 		Topic:         topic,
 		QueueID:       r.queue,
@@ -117,14 +116,12 @@ func (r *receipt) ack(group, topic string, deadLetter bool) *codec.Command {
 		LiteTopic:     r.lite,
 		InParent:      r.lite != "",
 	})
-	return req
 }
 
 // change builds the request that makes the message visible again after millis. With suspend, the delivery does not
 // count.
 func (r *receipt) change(group, topic string, millis int64, suspend bool) *codec.Command {
-	req := codec.NewRequest(codec.RequestChangeMessageInvisibleTime)
-	codec.EncodeExt(req, codec.ChangeInvisibleTimeHeader{
+	return codec.RequestWith(codec.RequestChangeMessageInvisibleTime, codec.ChangeInvisibleTimeHeader{
 		ConsumerGroup: group,
 		Topic:         topic,
 		QueueID:       r.queue,
@@ -135,5 +132,4 @@ func (r *receipt) change(group, topic string, millis int64, suspend bool) *codec
 		LiteTopic:     r.lite,
 		InParent:      r.lite != "",
 	})
-	return req
 }

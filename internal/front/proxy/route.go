@@ -217,16 +217,14 @@ func (s *Server) routeOf(data *protocol.TopicRouteData, mine *protocol.TopicConf
 // and none gets all of routeWait: the host of one may be gone, as when a pod is replaced.
 func (s *Server) routeData(ctx context.Context, c *client, topic string) (*protocol.TopicRouteData, error) {
 	err := errNoTopic
-	yes := true
 	servers := s.broker.Config().NamesrvAddr
 	first := int(s.routes.server.Load())
 	for i := range servers {
 		at := (first + i) % len(servers)
-		req := codec.NewRequest(codec.RequestGetRouteInfoByTopic)
-		codec.EncodeExt(req, codec.GetRouteInfoHeader{
+		req := codec.RequestWith(codec.RequestGetRouteInfoByTopic, codec.GetRouteInfoHeader{
 			Topic:                  topic,
-			AcceptStandardJSONOnly: &yes,
-			FollowsLeader:          &yes,
+			AcceptStandardJSONOnly: new(true),
+			FollowsLeader:          new(true),
 		})
 		c.sign(req)
 		share, cancel := context.WithTimeout(ctx, routeWait/time.Duration(min(len(servers), 2)))

@@ -123,8 +123,7 @@ func (c *client) read(
 	defer c.s.recovered("Telemetry", &err)
 	for {
 		cmd, err := stream.Recv()
-		var unread *rejection
-		if errors.As(err, &unread) {
+		if unread, ok := errors.AsType[*rejection](err); ok {
 			return streamError(unread.status)
 		}
 		if err != nil {

@@ -50,8 +50,7 @@ func (s *Server) endTransaction(ctx context.Context, req *v2.EndTransactionReque
 	}
 
 	topic := c.topicName(ctx, req.GetTopic(), routeAge)
-	end := codec.NewRequest(codec.RequestEndTransaction)
-	codec.EncodeExt(end, codec.EndTransactionHeader{
+	end := codec.RequestWith(codec.RequestEndTransaction, codec.EndTransactionHeader{
 		Topic:                topic,
 		ProducerGroup:        topic,
 		TranStateTableOffset: h.offset,
@@ -103,8 +102,7 @@ func (c *client) recover(req *codec.Command) {
 
 // notAsked reports a check that the broker must not count. To any other broker this is an unknown outcome.
 func (c *client) notAsked(topic string, check *codec.CheckTransactionStateHeader) {
-	req := codec.NewRequest(codec.RequestEndTransaction)
-	codec.EncodeExt(req, codec.EndTransactionHeader{
+	req := codec.RequestWith(codec.RequestEndTransaction, codec.EndTransactionHeader{
 		Topic:                topic,
 		ProducerGroup:        topic,
 		TranStateTableOffset: check.TranStateTableOffset,
@@ -131,8 +129,7 @@ func (s *Server) RecallMessage(
 	defer c.changing.Done()
 
 	topic := c.topicName(ctx, req.GetTopic(), routeAge)
-	recall := codec.NewRequest(codec.RequestRecallMessage)
-	codec.EncodeExt(recall, codec.RecallMessageHeader{
+	recall := codec.RequestWith(codec.RequestRecallMessage, codec.RecallMessageHeader{
 		Group:  topic,
 		Topic:  topic,
 		Handle: req.GetRecallHandle(),

@@ -161,13 +161,6 @@ func awaitAnswer(ctx context.Context, p *Process, addr string, code codec.Reques
 	})
 }
 
-// Request returns a request with a header, a struct of package protocol.
-func Request(code codec.RequestCode, header any) *codec.Command {
-	req := codec.NewRequest(code)
-	codec.EncodeExt(req, header)
-	return req
-}
-
 // Call calls addr, and makes an error of any response but success.
 func Call(ctx context.Context, client *remoting.Client, addr string, req *codec.Command) (*codec.Command, error) {
 	resp, err := client.Call(ctx, addr, req)

@@ -34,7 +34,7 @@ func (t Topics) Make(ctx context.Context, addr, attributes string) error {
 	// Requests that wait together share one save of the broker's topic table.
 	const together = 64
 	return repeat.Each(ctx, "topics", together, len(t.Names), func(ctx context.Context, i int) error {
-		req := Request(codec.RequestUpdateAndCreateTopic, codec.CreateTopicHeader{
+		req := codec.RequestWith(codec.RequestUpdateAndCreateTopic, codec.CreateTopicHeader{
 			Topic:           t.Names[i],
 			DefaultTopic:    "TBW102",
 			ReadQueueNums:   int32(t.Queues),
@@ -111,7 +111,7 @@ func (t Topics) Ends(ctx context.Context, addr string) (ends []int64, err error)
 
 // QueueEnd is the offset after the last message of a queue.
 func QueueEnd(ctx context.Context, client *remoting.Client, addr, topic string, queue int32) (int64, error) {
-	req := Request(codec.RequestGetMaxOffset, codec.QueueHeader{Topic: topic, QueueID: queue})
+	req := codec.RequestWith(codec.RequestGetMaxOffset, codec.QueueHeader{Topic: topic, QueueID: queue})
 	resp, err := Call(ctx, client, addr, req)
 	var h codec.OffsetResponse
 	if err == nil {

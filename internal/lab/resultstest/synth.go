@@ -443,28 +443,28 @@ func makePart(
 		},
 		Resources: results.Resources{
 			SpanS:           float64(durS),
-			GenCPUS:         results.Ptr(0.04 * s.rate / 1e5 * float64(durS)),
+			GenCPUS:         new(0.04 * s.rate / 1e5 * float64(durS)),
 			GenCores:        2,
-			ProcCPUS:        results.Ptr(float64(durS) * math.Min(1.9, 0.3+s.rate/0.8e6)),
-			StealS:          results.Ptr(0.003 * float64(durS)),
-			ForeignCPUS:     results.Ptr(0.011 * float64(durS)),
+			ProcCPUS:        new(float64(durS) * math.Min(1.9, 0.3+s.rate/0.8e6)),
+			StealS:          new(0.003 * float64(durS)),
+			ForeignCPUS:     new(0.011 * float64(durS)),
 			RSSMaxBytes:     212 << 20,
 			GCs:             4,
 			GCPauseP50US:    41,
 			GCPauseMaxUS:    118,
 			LogBytes:        logBytes,
-			EngineFlushes:   results.Ptr(int64(s.flushesPS * float64(durS))),
-			EngineWrites:    results.Ptr(n / 40),
-			DevWriteBytes:   results.Ptr(int64(float64(logBytes) * 1.01)),
-			DevFinalBytes:   results.Ptr(int64(float64(logBytes) * 1.02)),
-			DevWrites:       results.Ptr(int64(s.flushesPS*float64(durS)) * 2),
-			DevReadBytes:    results.Ptr(int64(0)),
-			DevFlushes:      results.Ptr(int64(s.flushesPS*float64(durS)) + 3),
-			ForeignDevBytes: results.Ptr(int64(2 << 20)),
+			EngineFlushes:   new(int64(s.flushesPS * float64(durS))),
+			EngineWrites:    new(n / 40),
+			DevWriteBytes:   new(int64(float64(logBytes) * 1.01)),
+			DevFinalBytes:   new(int64(float64(logBytes) * 1.02)),
+			DevWrites:       new(int64(s.flushesPS*float64(durS)) * 2),
+			DevReadBytes:    new(int64(0)),
+			DevFlushes:      new(int64(s.flushesPS*float64(durS)) + 3),
+			ForeignDevBytes: new(int64(2 << 20)),
 			DirtyMaxBytes:   1 << 29,
-			SwapInOut:       results.Ptr(int64(0)),
-			FreeDiskFrac:    results.Ptr(0.74),
-			ClockStepUS:     results.Ptr(3.0),
+			SwapInOut:       new(int64(0)),
+			FreeDiskFrac:    new(0.74),
+			ClockStepUS:     new(3.0),
 		},
 		Phases: []results.Phase{
 			{Name: results.PhasePrepare, StartS: -9, EndS: -4},
@@ -481,7 +481,7 @@ func makePart(
 			ByScan:  n,
 		},
 	}
-	res.Resources.EngineCPUS = results.Ptr(max(0, *res.Resources.ProcCPUS-*res.Resources.GenCPUS))
+	res.Resources.EngineCPUS = new(max(0, *res.Resources.ProcCPUS-*res.Resources.GenCPUS))
 
 	if part == results.PartOpen {
 		res.Load.Arrival = "uniform"
@@ -561,7 +561,7 @@ func replicate(c results.Cell, res *results.Result) {
 		r.Nodes = append(r.Nodes, results.ReplicaNode{
 			ID:           fmt.Sprintf("n%d", i),
 			LogBytes:     res.Resources.LogBytes,
-			WrittenBytes: results.Ptr(res.Resources.LogBytes / 100 * int64(103+i)),
+			WrittenBytes: new(res.Resources.LogBytes / 100 * int64(103+i)),
 		})
 	}
 	// All nodes share one device.
@@ -649,11 +649,11 @@ func series(
 			dirty = 4e6 * (1 + rng.Float64())
 		}
 		r.ServiceP99 = r.P99 * 0.8
-		r.DevWrite = results.Ptr(dev)
-		r.DevFlushes = results.Ptr(s.flushesPS * wobble)
-		r.Flushes = results.Ptr(s.flushesPS * wobble)
-		r.DirtyBytes = results.Ptr(int64(dirty))
-		r.DevRead = results.Ptr(0.0)
+		r.DevWrite = new(dev)
+		r.DevFlushes = new(s.flushesPS * wobble)
+		r.Flushes = new(s.flushesPS * wobble)
+		r.DirtyBytes = new(int64(dirty))
+		r.DevRead = new(0.0)
 		rows = append(rows, r)
 	}
 

@@ -34,7 +34,7 @@ func troubled() resultstest.Options {
 				r.Closed.Verify.Lost = 3
 			}
 			if r.Cell.Topics == 1 && r.Block == 2 {
-				r.Closed.Resources.StealS = results.Ptr(1.5)
+				r.Closed.Resources.StealS = new(1.5)
 				r.Closed.Throughput.AckedPerS *= 0.7
 			}
 			r.Open.Resources.DevFlushes = nil

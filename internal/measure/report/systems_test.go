@@ -231,7 +231,7 @@ func loaded(t *testing.T) *report.Renderer {
 				part.Target = &results.Target{Name: "Apache Kafka", Version: "4.4.0", Config: map[string]string{"acks": "all"}}
 			}
 		}
-		r.Closed.Resources.TargetCPUS = results.Ptr(1.0)
+		r.Closed.Resources.TargetCPUS = new(1.0)
 		if r.Cell.Rate == "max" {
 			r.Open = nil
 			return

@@ -214,7 +214,7 @@ func TestCompareTwoLevels(t *testing.T) {
 	cells := resultstest.Replicated([]string{"sync"}, []string{"none", "async", "sync", "raft"}, []int{1})
 	run := load(t, write(t, resultstest.Options{Cells: cells, Reps: 6, DurS: 1, Edit: func(r *results.Rep) {
 		if r.Cell.Repl == "raft" {
-			r.Closed.Resources.StealS = results.Ptr(0.8 * r.Closed.MeasuredS)
+			r.Closed.Resources.StealS = new(0.8 * r.Closed.MeasuredS)
 		}
 	}}))
 	raft, others, err := run.Only("repl", "raft", "sync").Split("repl", "raft")

@@ -17,13 +17,13 @@ func TestDisturbanceNamesTheWorst(t *testing.T) {
 			r.Open.Pacing.P99 = by * 10e3
 		},
 		"swapping up to 30 pages": func(r *results.Rep, by float64) {
-			r.Closed.Resources.SwapInOut = results.Ptr(int64(by * 10))
+			r.Closed.Resources.SwapInOut = new(int64(by * 10))
 		},
 		"free disk space down to 4.0 %": func(r *results.Rep, by float64) {
-			r.Closed.Resources.FreeDiskFrac = results.Ptr(0.12 / by)
+			r.Closed.Resources.FreeDiskFrac = new(0.12 / by)
 		},
 		"steps of the clock up to 300 ms": func(r *results.Rep, by float64) {
-			r.Closed.Resources.ClockStepUS = results.Ptr(-by * 100e3)
+			r.Closed.Resources.ClockStepUS = new(-by * 100e3)
 		},
 	} {
 		run := load(t, write(t, resultstest.Options{

@@ -454,7 +454,7 @@ func (r *Result) WriteAmplification() *float64 {
 		}
 	}
 	written := r.Resources.DevFinalBytes
-	return Ptr(float64(*written-r.Resources.PrepareBytes) / float64(r.Resources.LogBytes) / float64(copies))
+	return new(float64(*written-r.Resources.PrepareBytes) / float64(r.Resources.LogBytes) / float64(copies))
 }
 
 // GroupSize is the mean number of messages per flush.
@@ -470,5 +470,5 @@ func share(part *float64, whole float64) *float64 {
 	if part == nil || whole <= 0 {
 		return nil
 	}
-	return Ptr(*part / whole)
+	return new(*part / whole)
 }

@@ -17,7 +17,7 @@ func goodRep(t *testing.T, flush string) (results.Cell, *results.Rep, *results.E
 	r := load(t, write(t, resultstest.Options{Cells: cells, Reps: 1}))
 	rep := r.Cells[0].Reps[0]
 	for _, p := range rep.Parts() {
-		p.Resources.FreqChange = results.Ptr(0.01)
+		p.Resources.FreqChange = new(0.01)
 		p.Judge(rep.Cell, r.Env, r.Probe)
 		require.Empty(t, p.FailedGates())
 		require.Empty(t, p.UnverifiedGates())
@@ -36,18 +36,18 @@ func TestEachGateFails(t *testing.T) {
 	}{
 		"late pacer":       {"pacing error", "sync", func(r *results.Result) { r.Pacing.P99 = 1001 }},
 		"late for its p50": {"pacing error", "async", func(r *results.Result) { r.Pacing.P99 = 201 }},
-		"busy generator":   {"generator CPU", "sync", func(r *results.Result) { r.Resources.GenCPUS = results.Ptr(0.71 * r.Resources.GenCores * r.MeasuredS) }},
-		"steal":            {"steal", "sync", func(r *results.Result) { r.Resources.StealS = results.Ptr(0.021 * 2 * r.MeasuredS) }},
-		"foreign CPU":      {"foreign CPU", "sync", func(r *results.Result) { r.Resources.ForeignCPUS = results.Ptr(0.06 * 2 * r.MeasuredS) }},
-		"foreign I/O":      {"foreign device I/O", "sync", func(r *results.Result) { r.Resources.ForeignDevBytes = results.Ptr(int64(0.06 * 1.9e9 * r.MeasuredS)) }},
-		"throttled":        {"CPU frequency change", "sync", func(r *results.Result) { r.Resources.FreqChange = results.Ptr(0.06) }},
-		"swapped":          {"swap", "sync", func(r *results.Result) { r.Resources.SwapInOut = results.Ptr(int64(1)) }},
-		"clock step":       {"clock step", "sync", func(r *results.Result) { r.Resources.ClockStepUS = results.Ptr(-1000.0 - 501*r.MeasuredS) }},
-		"full disk":        {"free disk", "sync", func(r *results.Result) { r.Resources.FreeDiskFrac = results.Ptr(0.14) }},
+		"busy generator":   {"generator CPU", "sync", func(r *results.Result) { r.Resources.GenCPUS = new(0.71 * r.Resources.GenCores * r.MeasuredS) }},
+		"steal":            {"steal", "sync", func(r *results.Result) { r.Resources.StealS = new(0.021 * 2 * r.MeasuredS) }},
+		"foreign CPU":      {"foreign CPU", "sync", func(r *results.Result) { r.Resources.ForeignCPUS = new(0.06 * 2 * r.MeasuredS) }},
+		"foreign I/O":      {"foreign device I/O", "sync", func(r *results.Result) { r.Resources.ForeignDevBytes = new(int64(0.06 * 1.9e9 * r.MeasuredS)) }},
+		"throttled":        {"CPU frequency change", "sync", func(r *results.Result) { r.Resources.FreqChange = new(0.06) }},
+		"swapped":          {"swap", "sync", func(r *results.Result) { r.Resources.SwapInOut = new(int64(1)) }},
+		"clock step":       {"clock step", "sync", func(r *results.Result) { r.Resources.ClockStepUS = new(-1000.0 - 501*r.MeasuredS) }},
+		"full disk":        {"free disk", "sync", func(r *results.Result) { r.Resources.FreeDiskFrac = new(0.14) }},
 		"errors":           {"errors", "sync", func(r *results.Result) { r.Counts.Failed = map[string]int64{"FLUSH_DISK_TIMEOUT": 1} }},
 		"no response":      {"errors", "sync", func(r *results.Result) { r.Counts.Unfinished, r.Counts.Acked = 1, r.Counts.Acked-1 }},
 		"master alone":     {"copies", "sync", func(r *results.Result) { r.Replication = &results.Replication{Alone: true} }},
-		"early ack":        {"early acks", "sync", func(r *results.Result) { r.Resources.EarlyAcks = results.Ptr(int64(1)) }},
+		"early ack":        {"early acks", "sync", func(r *results.Result) { r.Resources.EarlyAcks = new(int64(1)) }},
 		"out of range":     {"samples in range", "sync", func(r *results.Result) { r.Counts.OutOfRange = 1 }},
 		"lost":             {"verify", "sync", func(r *results.Result) { r.Verify.Lost = 1 }},
 		"duplicated":       {"verify", "sync", func(r *results.Result) { r.Verify.Duplicated = 1 }},
@@ -55,14 +55,14 @@ func TestEachGateFails(t *testing.T) {
 		"not read back":    {"verify", "sync", func(r *results.Result) { r.Verify.Unread = 1 }},
 		"hardly measured":  {"measured time", "async", func(r *results.Result) { r.AskedS = 2.1 * r.MeasuredS }},
 		"counts disagree":  {"verify", "sync", func(r *results.Result) { r.Verify.ByScan++ }},
-		"no device flush":  {"durability class", "sync", func(r *results.Result) { r.Resources.DevFlushes = results.Ptr(int64(0)) }},
+		"no device flush":  {"durability class", "sync", func(r *results.Result) { r.Resources.DevFlushes = new(int64(0)) }},
 		"too few flushes": {"durability class", "sync", func(r *results.Result) {
-			r.Resources.DevFlushes = results.Ptr(r.Counts.Acked*98/100/int64(r.Load.Outstanding) - 3)
+			r.Resources.DevFlushes = new(r.Counts.Acked*98/100/int64(r.Load.Outstanding) - 3)
 		}},
-		"a flush a message": {"durability class", "async", func(r *results.Result) { r.Resources.DevFlushes = results.Ptr(r.Counts.Acked) }},
-		"folio trap":        {"device bytes / log bytes", "async", func(r *results.Result) { r.Resources.DevFinalBytes = results.Ptr(r.Resources.LogBytes * 3) }},
-		"sync written 1.4×": {"device bytes / log bytes", "sync", func(r *results.Result) { r.Resources.DevFinalBytes = results.Ptr(r.Resources.LogBytes * 14 / 10) }},
-		"not on the device": {"device bytes / log bytes", "async", func(r *results.Result) { r.Resources.DevFinalBytes = results.Ptr(int64(0)) }},
+		"a flush a message": {"durability class", "async", func(r *results.Result) { r.Resources.DevFlushes = new(r.Counts.Acked) }},
+		"folio trap":        {"device bytes / log bytes", "async", func(r *results.Result) { r.Resources.DevFinalBytes = new(r.Resources.LogBytes * 3) }},
+		"sync written 1.4×": {"device bytes / log bytes", "sync", func(r *results.Result) { r.Resources.DevFinalBytes = new(r.Resources.LogBytes * 14 / 10) }},
+		"not on the device": {"device bytes / log bytes", "async", func(r *results.Result) { r.Resources.DevFinalBytes = new(int64(0)) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cell, rep, env, probe := goodRep(t, c.flush)
@@ -87,9 +87,9 @@ func TestBlockOfEachFlushIsAllowed(t *testing.T) {
 	r.Counts.Acked, r.Resources.LogBytes, r.Throughput.AckedPerS = 32_000, 32_000*256, 32_000/r.MeasuredS
 	r.Throughput.OfferedPerS = r.Throughput.AckedPerS
 	r.Verify = &results.Verify{Acked: 32_000, ByQueue: 32_000, ByScan: 32_000}
-	r.Resources.EngineFlushes, r.Resources.PrepareBytes = results.Ptr(int64(1000)), 0
+	r.Resources.EngineFlushes, r.Resources.PrepareBytes = new(int64(1000)), 0
 	for perFlush, ok := range map[int64]bool{8192 + 4096: true, 8192 + 4096 + 512: false} {
-		r.Resources.DevFinalBytes = results.Ptr(1000 * perFlush)
+		r.Resources.DevFinalBytes = new(1000 * perFlush)
 		r.Judge(cell, env, probe)
 		require.Equal(t, ok, r.Grade == results.GradeClean, "%d bytes a flush: %+v", perFlush, r.FailedGates())
 	}
@@ -102,10 +102,10 @@ func TestCountersAreDividedByTheirTime(t *testing.T) {
 	r := rep.Closed
 	scale := 0.24 / r.MeasuredS
 	r.MeasuredS, r.AskedS, r.Resources.SpanS = 0.24, 0.24, 0.56
-	r.Resources.StealS, r.Resources.HostCPUS = results.Ptr(0.02), results.Ptr(0.9) // 1.8 % of 2 × 0.56 s, 4.2 % of 2 × 0.24 s
-	r.Resources.ForeignCPUS, r.Resources.GenCPUS, r.Resources.ProcCPUS = results.Ptr(0.05), results.Ptr(0.2), results.Ptr(0.8)
+	r.Resources.StealS, r.Resources.HostCPUS = new(0.02), new(0.9) // 1.8 % of 2 × 0.56 s, 4.2 % of 2 × 0.24 s
+	r.Resources.ForeignCPUS, r.Resources.GenCPUS, r.Resources.ProcCPUS = new(0.05), new(0.2), new(0.8)
 	r.Resources.LogBytes = int64(float64(r.Resources.LogBytes) * scale * 0.56 / 0.24)
-	r.Resources.DevWriteBytes = results.Ptr(r.Resources.LogBytes)
+	r.Resources.DevWriteBytes = new(r.Resources.LogBytes)
 	r.Throughput.LogBytesPerS = float64(r.Resources.LogBytes) / 0.56
 	for _, span := range []float64{0.56, 0} {
 		r.Resources.SpanS = span
@@ -126,7 +126,7 @@ func TestOpenLoopCountsFlushes(t *testing.T) {
 	r.Counts.Acked, r.Throughput.AckedPerS, r.Latency.Service.P99 = 4000, 2000, 232
 	r.Throughput.OfferedPerS = 2000
 	for flushes, want := range map[int64]results.Grade{58: results.GradeBroken, 3900: results.GradeClean} {
-		r.Resources.DevFlushes = results.Ptr(flushes)
+		r.Resources.DevFlushes = new(flushes)
 		r.Judge(cell, env, probe)
 		require.Equal(t, want, r.Grade, "%d flushes: %+v", flushes, r.FailedGates())
 	}
@@ -156,7 +156,7 @@ func TestExceededLimit(t *testing.T) {
 
 // Proves that a strict reader can make any gate break a result, all or by name.
 func TestStrict(t *testing.T) {
-	stolen := func(r *results.Rep) { r.Closed.Resources.StealS = results.Ptr(r.Closed.MeasuredS) }
+	stolen := func(r *results.Rep) { r.Closed.Resources.StealS = new(r.Closed.MeasuredS) }
 	for _, c := range []struct {
 		gates []string
 		want  results.Grade
@@ -239,40 +239,40 @@ func TestBottleneck(t *testing.T) {
 		edit  func(c *results.Cell, r *results.Result)
 	}{
 		"generator": {"sync", results.BottleneckGenerator, func(_ *results.Cell, r *results.Result) {
-			r.Resources.GenCPUS = results.Ptr(0.9 * r.Resources.GenCores * r.MeasuredS)
+			r.Resources.GenCPUS = new(0.9 * r.Resources.GenCores * r.MeasuredS)
 		}},
 		"flush": {"sync", results.BottleneckFlush, func(*results.Cell, *results.Result) {}},
 		"disk": {"async", results.BottleneckDisk, func(_ *results.Cell, r *results.Result) {
-			r.Resources.DevWriteBytes = results.Ptr(int64(1.8e9 * r.MeasuredS))
+			r.Resources.DevWriteBytes = new(int64(1.8e9 * r.MeasuredS))
 		}},
 		"cpu": {"async", results.BottleneckEngineCPU, func(_ *results.Cell, r *results.Result) {
-			r.Resources.ProcCPUS = results.Ptr(1.9 * r.MeasuredS)
+			r.Resources.ProcCPUS = new(1.9 * r.MeasuredS)
 		}},
 		"cpu taken by others": {"async", results.BottleneckOthers, func(_ *results.Cell, r *results.Result) {
-			r.Resources.ProcCPUS, r.Resources.HostCPUS, r.Resources.ForeignCPUS = results.Ptr(0.4*r.MeasuredS), results.Ptr(1.95*r.MeasuredS), results.Ptr(1.55*r.MeasuredS)
-			r.Throughput.AckedPerS, r.Resources.DevWriteBytes = 90_000, results.Ptr(int64(1e8))
+			r.Resources.ProcCPUS, r.Resources.HostCPUS, r.Resources.ForeignCPUS = new(0.4*r.MeasuredS), new(1.95*r.MeasuredS), new(1.55*r.MeasuredS)
+			r.Throughput.AckedPerS, r.Resources.DevWriteBytes = 90_000, new(int64(1e8))
 		}},
 		"nothing measured shows it": {"async", results.BottleneckUnknown, func(_ *results.Cell, r *results.Result) {
-			r.Resources.ProcCPUS = results.Ptr(0.4 * r.MeasuredS)
-			r.Throughput.AckedPerS, r.Resources.DevWriteBytes = 90_000, results.Ptr(int64(1e8))
+			r.Resources.ProcCPUS = new(0.4 * r.MeasuredS)
+			r.Throughput.AckedPerS, r.Resources.DevWriteBytes = 90_000, new(int64(1e8))
 		}},
 		"window": {"sync", results.BottleneckWindow, func(_ *results.Cell, r *results.Result) {
-			r.Resources.ProcCPUS = results.Ptr(0.1 * r.MeasuredS)
+			r.Resources.ProcCPUS = new(0.1 * r.MeasuredS)
 			r.Load.Outstanding = 2
 			r.Throughput.AckedPerS, r.Latency.Service.Mean, r.Latency.Service.P50 = 6000, 333, 300
 			r.Counts.Acked = int64(6000 * r.MeasuredS)
-			r.Resources.EngineFlushes = results.Ptr(int64(3000 * r.MeasuredS))
-			r.Resources.DevWriteBytes = results.Ptr(int64(1e7))
+			r.Resources.EngineFlushes = new(int64(3000 * r.MeasuredS))
+			r.Resources.DevWriteBytes = new(int64(1e7))
 		}},
 		"replica": {"async", results.BottleneckReplica, func(c *results.Cell, r *results.Result) {
-			r.Resources.ProcCPUS = results.Ptr(0.4 * r.MeasuredS)
-			r.Throughput.AckedPerS, r.Resources.DevWriteBytes = 90_000, results.Ptr(int64(1e8))
+			r.Resources.ProcCPUS = new(0.4 * r.MeasuredS)
+			r.Throughput.AckedPerS, r.Resources.DevWriteBytes = 90_000, new(int64(1e8))
 			c.Repl = "sync"
 			r.Replication = &results.Replication{Hops: hops(20, 30, 10, 400, 500, 1000)}
 		}},
 		"own disk beside a replica": {"async", results.BottleneckUnknown, func(c *results.Cell, r *results.Result) {
-			r.Resources.ProcCPUS = results.Ptr(0.4 * r.MeasuredS)
-			r.Throughput.AckedPerS, r.Resources.DevWriteBytes = 90_000, results.Ptr(int64(1e8))
+			r.Resources.ProcCPUS = new(0.4 * r.MeasuredS)
+			r.Throughput.AckedPerS, r.Resources.DevWriteBytes = 90_000, new(int64(1e8))
 			c.Repl = "sync"
 			r.Replication = &results.Replication{Hops: hops(20, 900, 10, 400, 400, 1000)}
 		}},
@@ -281,7 +281,7 @@ func TestBottleneck(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			cell, rep, env, probe := goodRep(t, c.flush)
 			r := rep.Closed
-			r.Resources.GenCPUS = results.Ptr(0.1)
+			r.Resources.GenCPUS = new(0.1)
 			c.edit(&cell, r)
 			r.Judge(cell, env, probe)
 			require.Equal(t, c.want, r.Limits.Bottleneck, "%s; %+v", r.Limits.Why, r.Limits.Lines)

@@ -403,7 +403,7 @@ func (n ReplicaNode) Ratio() *float64 {
 	if n.WrittenBytes == nil || n.LogBytes <= 0 {
 		return nil
 	}
-	return Ptr(float64(*n.WrittenBytes) / float64(n.LogBytes))
+	return new(float64(*n.WrittenBytes) / float64(n.LogBytes))
 }
 
 // MaxRatio returns the highest Ratio of any node; nil where it is not known.
@@ -422,11 +422,6 @@ func (r *Replication) MaxRatio() *float64 {
 		}
 	}
 	return most
-}
-
-// Ptr returns a pointer to v: for the optional fields above.
-func Ptr[T any](v T) *T {
-	return &v
 }
 
 // Row is one line of series.ndjson and covers one second. Rates are per second whatever the length of the interval.

@@ -28,7 +28,7 @@ func TestLoadNotTaken(t *testing.T) {
 	}{
 		"hardly any": {func(r *results.Result) {
 			overload(r, 0.0002)
-			r.Resources.DevFlushes, r.Latency.Service = results.Ptr(int64(200)), results.Latency{}
+			r.Resources.DevFlushes, r.Latency.Service = new(int64(200)), results.Latency{}
 		}, "had no response"},
 		"half of it": {func(r *results.Result) { overload(r, 0.5) }, "had no response"},
 		"refused": {func(r *results.Result) {
@@ -37,7 +37,7 @@ func TestLoadNotTaken(t *testing.T) {
 		}, "sends failed: SYSTEM_BUSY"},
 		"others used the machine": {func(r *results.Result) {
 			overload(r, 0.5)
-			r.Resources.ForeignCPUS = results.Ptr(2 * 0.6 * r.MeasuredS)
+			r.Resources.ForeignCPUS = new(2 * 0.6 * r.MeasuredS)
 		}, "other processes used 60 % of the CPU"},
 		"another leader": {func(r *results.Result) {
 			overload(r, 0.5)
@@ -125,11 +125,11 @@ func TestCostIsThatOfTheTarget(t *testing.T) {
 	run := load(t, write(t, resultstest.Options{Cells: oneCell, Reps: 1, Edit: func(rep *results.Rep) {
 		rep.Closed.Counts.Acked = 2_000_000
 		res := &rep.Closed.Resources
-		res.ProcCPUS = results.Ptr(30.0)
-		res.TargetCPUS = results.Ptr(8.0)
+		res.ProcCPUS = new(30.0)
+		res.TargetCPUS = new(8.0)
 		res.EngineCPUS = res.TargetCPUS
-		res.DevWriteBytes = results.Ptr(int64(90e9))
-		res.DevFinalBytes = results.Ptr(int64(2e9))
+		res.DevWriteBytes = new(int64(90e9))
+		res.DevFinalBytes = new(int64(2e9))
 	}}))
 	s := run.Summarize().Part(results.PartClosed)[0]
 	require.InDelta(t, 4, *s.CPUSPerM, 1e-9)
@@ -143,9 +143,9 @@ func TestCostAllowsForTheSpanOfCounters(t *testing.T) {
 		rep.Closed.Counts.Acked = 2_000_000
 		res := &rep.Closed.Resources
 		res.SpanS = rep.Closed.MeasuredS / 2
-		res.TargetCPUS = results.Ptr(4.0)
-		res.EngineFlushes = results.Ptr(int64(1000))
-		res.DevFinalBytes = results.Ptr(int64(2e9))
+		res.TargetCPUS = new(4.0)
+		res.EngineFlushes = new(int64(1000))
+		res.DevFinalBytes = new(int64(2e9))
 	}}))
 	s := run.Summarize().Part(results.PartClosed)[0]
 	require.InDelta(t, 4, *s.TargetCPUSPerM, 1e-9)

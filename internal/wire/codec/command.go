@@ -142,6 +142,13 @@ func NewRequest(code RequestCode) *Command {
 	return &Command{Code: int32(code), Language: Go, Version: Version}
 }
 
+// RequestWith is a request with the fields of a header struct.
+func RequestWith(code RequestCode, header any) *Command {
+	req := NewRequest(code)
+	EncodeExt(req, header)
+	return req
+}
+
 // NewResponse answers req: same opaque, same header encoding.
 func NewResponse(req *Command, code protocol.ResponseCode, remark string) *Command {
 	c := &Command{}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"rmq/internal/base/run"
-	"rmq/internal/lab/cluster"
 	"rmq/internal/lab/grpcclient"
 	"rmq/internal/wire/codec"
 	"rmq/message"
@@ -248,7 +247,7 @@ func (c *client) transact(l link, topic string, size int) error {
 		return err
 	}
 	offset, _ := strconv.ParseInt(resp.GetString("queueOffset"), 10, 64)
-	_, err = l.call(cluster.Request(codec.RequestEndTransaction, codec.EndTransactionHeader{
+	_, err = l.call(codec.RequestWith(codec.RequestEndTransaction, codec.EndTransactionHeader{
 		ProducerGroup: "producers", TranStateTableOffset: offset, CommitLogOffset: half.Pos, CommitOrRollback: int32(message.FlagCommit), MsgID: id,
 	}))
 	return c.sent(seq, err)
@@ -297,7 +296,7 @@ func pulls(topic string, times int) func(*client, link) error {
 // pops returns the step of a consumer that acknowledges nothing. Without a group it has one of its own.
 func pops(topic, group string, times int) func(*client, link) error {
 	return func(c *client, l link) error {
-		return c.ask(l, cluster.Request(codec.RequestPopMessage, codec.PopMessageHeader{
+		return c.ask(l, codec.RequestWith(codec.RequestPopMessage, codec.PopMessageHeader{
 			ConsumerGroup: c.groupOr(group), Topic: topic, QueueID: -1, MaxMsgNums: 32,
 			InvisibleTime: time.Hour.Milliseconds(), PollTime: longPoll.Milliseconds(), BornTime: time.Now().UnixMilli(),
 		}), times)
@@ -313,7 +312,7 @@ func (c *client) groupOr(group string) string {
 
 // view asks for a large message many times, as a tool does.
 func (c *client) view(l link) error {
-	return c.ask(l, cluster.Request(codec.RequestViewMessageByID, codec.ViewMessageHeader{Offset: c.largePos}), 8)
+	return c.ask(l, codec.RequestWith(codec.RequestViewMessageByID, codec.ViewMessageHeader{Offset: c.largePos}), 8)
 }
 
 func receives(topic, group string) func(*client, context.Context, *grpcclient.Client) error {

@@ -326,10 +326,7 @@ func (a *client) Read(
 	if a.cell.Consumers > 0 {
 		return harness.ErrConsumed
 	}
-	read := func(name string, take func(offset int64, body []byte)) error {
-		return a.readQueue(ctx, name, take)
-	}
-	return peer.ReadQueues(topic, a.cell.Queues, take, read)
+	return peer.ReadQueues(ctx, topic, a.cell.Queues, take, a.readQueue)
 }
 
 // readQueue sends a last message of its own and reads until that comes.

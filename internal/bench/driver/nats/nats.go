@@ -320,18 +320,13 @@ func (p *producer) Close() error {
 	return nil
 }
 
-func (c *client) Read(
-	ctx context.Context,
-	topic string,
-	take func(queue int32, offset int64, body []byte),
-) error {
-	return peer.ReadQueues(topic, c.cell.Queues, take, func(queue string, take func(offset int64, body []byte)) error {
-		return c.readStream(ctx, streamOf(queue), take)
-	})
+func (c *client) Read(ctx context.Context, topic string, take func(queue int32, offset int64, body []byte)) error {
+	return peer.ReadQueues(ctx, topic, c.cell.Queues, take, c.readStream)
 }
 
-// readStream passes every message of a stream to take, with its sequence as the offset.
-func (c *client) readStream(ctx context.Context, name string, take func(offset int64, body []byte)) error {
+// readStream passes every message of a queue's stream to take, with its sequence as the offset.
+func (c *client) readStream(ctx context.Context, queue string, take func(offset int64, body []byte)) error {
+	name := streamOf(queue)
 	from, err := c.js.Stream(ctx, name)
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)

@@ -32,13 +32,14 @@ func GroupQueues(c results.Cell, queue string) (names []string) {
 
 // ReadQueues reads the queues of a topic one after the other, by their names, as [EachQueue] does.
 func ReadQueues(
+	ctx context.Context,
 	topic string,
 	queues int,
 	take func(queue int32, offset int64, body []byte),
-	read func(name string, take func(offset int64, body []byte)) error,
+	read func(ctx context.Context, name string, take func(offset int64, body []byte)) error,
 ) error {
 	return EachQueue(queues, func(q int32) error {
-		return read(QueueName(topic, q), func(offset int64, body []byte) {
+		return read(ctx, QueueName(topic, q), func(offset int64, body []byte) {
 			take(q, offset, body)
 		})
 	})

@@ -404,10 +404,7 @@ func (r *client) Read(
 	if r.cell.Consumers > 0 {
 		return harness.ErrConsumed
 	}
-	read := func(name string, take func(offset int64, body []byte)) error {
-		return r.readQueue(ctx, name, take)
-	}
-	return peer.ReadQueues(topic, r.cell.Queues, take, read)
+	return peer.ReadQueues(ctx, topic, r.cell.Queues, take, r.readQueue)
 }
 
 // readQueue takes all messages out of a queue and passes them to take, with offsets counted from 0.

@@ -195,9 +195,7 @@ func (s *streams) Follow(ctx context.Context, _, addr, _ string, queues map[stri
 }
 
 func (s *streams) Read(ctx context.Context, topic string, take func(queue int32, offset int64, body []byte)) error {
-	return peer.ReadQueues(topic, s.cell.Queues, take, func(name string, take func(offset int64, body []byte)) error {
-		return s.readStream(ctx, name, take)
-	})
+	return peer.ReadQueues(ctx, topic, s.cell.Queues, take, s.readStream)
 }
 
 // lastChunk is the time without a message after which the last chunk of a stream counts as read.

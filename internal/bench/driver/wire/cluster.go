@@ -239,7 +239,7 @@ func Count(c *cluster.Cluster, client *remoting.Client, to *harness.Counters, le
 		st, hops, reported := status.ParseInfo(table)
 		if v := number("logOrderViolations"); v != nil {
 			// Each node answers for its own part of the promise, so the violations add up.
-			to.EarlyAcks = results.Ptr(*v + value(to.EarlyAcks))
+			to.EarlyAcks = new(*v + value(to.EarlyAcks))
 		}
 		if n.Addr == leader {
 			to.Bucket = bucketOf(table)

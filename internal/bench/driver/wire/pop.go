@@ -102,7 +102,7 @@ func (t *tail) connectPop(ctx context.Context, master int, p Pop) (popFunc, erro
 
 // overRemoting pops one batch, and acknowledges it with one request.
 func (p Pop) overRemoting(ctx context.Context, conn *remoting.Conn, take func([]byte)) (n int, err error) {
-	req := cluster.Request(codec.RequestPopMessage, codec.PopMessageHeader{
+	req := codec.RequestWith(codec.RequestPopMessage, codec.PopMessageHeader{
 		ConsumerGroup:  p.Group,
 		Topic:          p.Topic,
 		QueueID:        -1,

@@ -83,7 +83,7 @@ func (s *session) probeAt(find func(context.Context) []string) harness.Probe {
 // routedMaster returns the master that the name server has.
 func (s *session) routedMaster(ctx context.Context) (addrs []string) {
 	var route protocol.TopicRouteData
-	req := cluster.Request(codec.RequestGetRouteInfoByTopic, codec.TopicHeader{Topic: probeTopic})
+	req := codec.RequestWith(codec.RequestGetRouteInfoByTopic, codec.TopicHeader{Topic: probeTopic})
 	_ = cluster.Ask(ctx, s.client, s.cluster.own.NameServer, req, &route) // it stays empty
 	for _, b := range route.BrokerDatas {
 		if addr := b.BrokerAddrs[0]; addr != "" {

@@ -68,7 +68,7 @@ func (n *watchedNode) fetch(ctx context.Context, client *remoting.Client) *sendt
 		return nil
 	}
 	var report sendtime.Report
-	req := cluster.Request(codec.RequestGetSendEvents, n.seen)
+	req := codec.RequestWith(codec.RequestGetSendEvents, n.seen)
 	if err := cluster.Ask(ctx, client, n.addr, req, &report); err != nil {
 		remote, ok := errors.AsType[*protocol.RemoteError](err)
 		n.rejects = ok && remote.Code != protocol.ResponseSystemBusy

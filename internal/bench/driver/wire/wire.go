@@ -298,11 +298,11 @@ func (s *session) removeTopics() error {
 	var errs []error
 	for _, topic := range s.cell.Topics {
 		for _, addr := range s.cluster.brokers {
-			req := cluster.Request(codec.RequestDeleteTopicInBroker, codec.TopicHeader{Topic: topic})
+			req := codec.RequestWith(codec.RequestDeleteTopicInBroker, codec.TopicHeader{Topic: topic})
 			errs = append(errs, cluster.Ask(ctx, s.client, addr, req, nil))
 		}
 		for ns := range strings.SplitSeq(s.target, "+") {
-			req := cluster.Request(codec.RequestDeleteTopicInNameServer, codec.DeleteTopicInNameServerHeader{Topic: topic})
+			req := codec.RequestWith(codec.RequestDeleteTopicInNameServer, codec.DeleteTopicInNameServerHeader{Topic: topic})
 			errs = append(errs, cluster.Ask(ctx, s.client, strings.TrimSpace(ns), req, nil))
 		}
 		if err := errors.Join(errs...); err != nil {

@@ -87,7 +87,7 @@ func TestBrokerKeepsWhatItAcknowledges(t *testing.T) {
 		require.NotNil(t, r.Resources.TargetCPUS)
 		require.Positive(t, r.Resources.TargetRSSAnonMaxBytes)
 		require.NotNil(t, r.Resources.EngineWrites)
-		require.Equal(t, results.Ptr(int64(0)), r.Resources.EarlyAcks, "the broker tells whether it has acknowledged too early")
+		require.Equal(t, new(int64(0)), r.Resources.EarlyAcks, "the broker tells whether it has acknowledged too early")
 		if r.Latency.EndToEnd != nil {
 			require.Positive(t, r.Counts.Consumed)
 			// Those in flight at either end of the window count on one side only.
@@ -198,7 +198,7 @@ func TestClientsOfApplications(t *testing.T) {
 	for _, r := range measured(t, p) {
 		require.True(t, r.Verify.OK(), "%+v", r.Verify)
 		require.Equal(t, r.Verify.ByQueue, r.Verify.ByScan)
-		require.Equal(t, results.Ptr(int64(0)), r.Resources.EarlyAcks)
+		require.Equal(t, new(int64(0)), r.Resources.EarlyAcks)
 		require.NotNil(t, r.Resources.EngineFlushes)
 	}
 }

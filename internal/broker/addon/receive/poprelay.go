@@ -74,9 +74,8 @@ func (p *popCall) askLeader(ctx context.Context) error {
 
 // cancelRequest keeps the leader from popping for a client that has gone. An ordered queue would stop for the invisible time.
 func (p *popCall) cancelRequest(opaque int32) *codec.Command {
-	req := codec.NewRequest(codec.RequestCancelPop)
-	codec.EncodeExt(req, codec.CancelPopHeader{ConsumerGroup: p.h.ConsumerGroup, Topic: p.h.Topic, Opaque: opaque})
-	return req
+	h := codec.CancelPopHeader{ConsumerGroup: p.h.ConsumerGroup, Topic: p.h.Topic, Opaque: opaque}
+	return codec.RequestWith(codec.RequestCancelPop, h)
 }
 
 // Popping reports whether a pop may be taking messages. If the lead moved now, nobody would get them until they are due again.

@@ -95,8 +95,7 @@ func (svc *Service) askOthers(group, topic string) (since int64, err error) {
 
 // askAge is askOthers for one broker.
 func (svc *Service) askAge(ctx context.Context, addr, group, topic string) (since int64, err error) {
-	req := codec.NewRequest(codec.RequestGetGroupAge)
-	codec.EncodeExt(req, groupAgeHeader{group, topic})
+	req := codec.RequestWith(codec.RequestGetGroupAge, groupAgeHeader{group, topic})
 	asked := svc.StoreClock.Now().UnixMilli() // a slow response then makes the group older, never younger
 	resp, err := svc.Peers.Call(ctx, addr, req)
 	if err != nil || resp.Code == int32(protocol.ResponseRequestCodeNotSupported) {

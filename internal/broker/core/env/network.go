@@ -39,11 +39,9 @@ func (d *dialer) DialContext(ctx context.Context, _, addr string) (net.Conn, err
 
 // AskRoute gets a route from the name servers. It is empty if they have none.
 func (e *Env) AskRoute(ctx context.Context, topic string) (route protocol.TopicRouteData, err error) {
-	yes := true
-	req := codec.NewRequest(codec.RequestGetRouteInfoByTopic)
-	codec.EncodeExt(req, codec.GetRouteInfoHeader{
+	req := codec.RequestWith(codec.RequestGetRouteInfoByTopic, codec.GetRouteInfoHeader{
 		Topic:                  topic,
-		AcceptStandardJSONOnly: &yes,
+		AcceptStandardJSONOnly: new(true),
 	})
 	for _, addr := range e.Conf().NamesrvAddr {
 		resp, failure := e.Peers.Call(ctx, addr, req.Clone())

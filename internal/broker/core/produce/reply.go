@@ -140,8 +140,7 @@ func (r *replies) push(
 	now := r.svc.Clock().UnixMilli()
 	props := message.AppendPropertiesWithout[[]byte](nil, h.Properties, propReplyTime)
 	props = message.AppendProperty(props, propReplyTime, strconv.FormatInt(now, 10))
-	push := codec.NewRequest(codec.RequestPushReplyMessageToClient)
-	codec.EncodeExt(push, codec.PushReplyHeader{
+	push := codec.RequestWith(codec.RequestPushReplyMessageToClient, codec.PushReplyHeader{
 		ProducerGroup:         string(h.ProducerGroup),
 		Topic:                 string(h.Topic),
 		DefaultTopic:          string(h.DefaultTopic),

@@ -403,14 +403,12 @@ func (r *Registrar) bind(ctx context.Context, conn *remoting.Conn) error {
 // request returns a request with a header that names this broker.
 func (r *Registrar) request(code codec.RequestCode, id int64) *codec.Command {
 	c := r.Conf()
-	req := codec.NewRequest(code)
-	codec.EncodeExt(req, &codec.BrokerHeader{
+	return codec.RequestWith(code, &codec.BrokerHeader{
 		BrokerName:  c.BrokerName,
 		BrokerAddr:  c.Address(c.BrokerIP1, c.ListenPort),
 		ClusterName: c.BrokerClusterName,
 		BrokerID:    id,
 	})
-	return req
 }
 
 // Outdated reports whether a name server has an old version of the topics. The request also counts as a heartbeat.
@@ -433,8 +431,7 @@ func (r *Registrar) Outdated(ctx context.Context, conn *remoting.Conn) bool {
 // heartbeat renews the registration without sending the topics. It also shows a node whose name is taken to mqadmin health.
 func (r *Registrar) heartbeat(conn *remoting.Conn) error {
 	c := r.Conf()
-	req := codec.NewRequest(codec.RequestBrokerHeartbeat)
-	codec.EncodeExt(req, &codec.BrokerHeartbeatHeader{
+	req := codec.RequestWith(codec.RequestBrokerHeartbeat, &codec.BrokerHeartbeatHeader{
 		ClusterName: c.BrokerClusterName,
 		BrokerAddr:  c.Address(c.BrokerIP1, c.ListenPort),
 		BrokerName:  c.BrokerName,

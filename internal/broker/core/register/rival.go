@@ -246,8 +246,7 @@ func (r *Registrar) listedNodes(ctx context.Context, conn *remoting.Conn) (map[i
 func (r *Registrar) claimOf(ctx context.Context, addr string, listedAsMaster bool) (*claim, error) {
 	ctx, cancel := context.WithTimeout(ctx, rivalLimit)
 	defer cancel()
-	req := codec.NewRequest(codec.RequestGetBrokerRuntimeInfo)
-	codec.EncodeExt(req, &codec.RuntimeInfoHeader{ReplicationOnly: true})
+	req := codec.RequestWith(codec.RequestGetBrokerRuntimeInfo, &codec.RuntimeInfoHeader{ReplicationOnly: true})
 	resp, err := r.client.Call(ctx, addr, req)
 	if err != nil {
 		return nil, errors.Join(err, ctx.Err())

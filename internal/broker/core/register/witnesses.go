@@ -101,8 +101,7 @@ func (w *witnesses) call(ctx context.Context, addr string, code codec.RequestCod
 		link = witnessLink{conn: conn, heard: time.Now()}
 	}
 
-	req := codec.NewRequest(code)
-	codec.EncodeExt(req, header)
+	req := codec.RequestWith(code, header)
 	resp, err := w.exchange(ctx, &link, req)
 	if ctx.Err() != nil && time.Since(link.heard) > witnessSilence {
 		_ = conn.Close() // the next call dials again

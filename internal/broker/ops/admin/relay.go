@@ -162,8 +162,7 @@ func (svc *Service) statusOf(
 		return table, nil
 	}
 
-	req := codec.NewRequest(codec.RequestGetConsumerStatusFromClient)
-	codec.EncodeExt(req, codec.QueryConsumeTimeSpanHeader{
+	req := codec.RequestWith(codec.RequestGetConsumerStatusFromClient, codec.QueryConsumeTimeSpanHeader{
 		Topic: h.Topic,
 		Group: h.Group,
 	})

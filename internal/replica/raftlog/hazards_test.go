@@ -128,7 +128,7 @@ func TestRepeatedTransfer(t *testing.T) {
 		require.Error(t, lead.Transfer(t.Context(), cut))
 		require.Eventually(t, func() bool { return atomic.LoadInt32(transferring(in)) == 0 }, 10*steady, time.Millisecond)
 	}
-	require.True(t, in == lead.instance.Load(), "raft was restarted")
+	require.Same(t, in, lead.instance.Load(), "raft was restarted")
 	c.isolate(cut, false)
 	require.Eventually(t, func() bool { return c.leader().Transfer(t.Context(), cut) == nil }, patience, time.Millisecond)
 }

@@ -34,8 +34,8 @@ func (w *world) migration() {
 	w.node = w.cluster.Nodes[0]
 	w.client = w.connect()
 	// It sends one message at a time, so the orders would take minutes.
-	const topic = "%DLQ%billing"
-	must(programs.Admin(w.ctx, "updateTopic", "-c", "DefaultCluster", "-t", topic, "-n", w.cluster.NameServer))
+	const topic = "chats"
+	must(programs.Admin(w.ctx, "updateTopic", "-c", "DefaultCluster", "-t", topic, "-a", "+message.type=LITE", "-n", w.cluster.NameServer))
 	w.run(all, "store replay %s --all --yes -t %s -n %s", store, topic, w.cluster.NameServer)
 }
 

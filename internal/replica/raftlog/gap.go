@@ -84,9 +84,11 @@ func (n *Node) retract(in *instance, index uint64) {
 		return
 	}
 	n.o.Logger.Warn("the voters have lost entries that this member has: it truncates them too", "from", index)
-	err := errors.Join(n.stopRaftLocked(), storage.Retract(n.snaps, index))
-	n.committed.Store(0)
-	if err = errors.Join(err, n.startRaft()); err != nil {
+	err := n.restartRaftLocked(func() error {
+		n.committed.Store(0)
+		return storage.Retract(n.snaps, index)
+	})
+	if err != nil && !n.closing.Load() {
 		n.fatal(err)
 	}
 }

@@ -175,6 +175,10 @@ func (n *Node) stopRaftLocked() error {
 func (n *Node) restartRaft(change func() error) error {
 	n.raftMu.Lock()
 	defer n.raftMu.Unlock()
+	return n.restartRaftLocked(change)
+}
+
+func (n *Node) restartRaftLocked(change func() error) error {
 	if err := n.stopRaftLocked(); err != nil {
 		return err
 	}

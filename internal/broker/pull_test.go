@@ -131,7 +131,8 @@ func TestPullChecks(t *testing.T) {
 		"broadcast":          {"broadcast", "T", 0, false, "", 9, protocol.ResponseNoPermission, pull.ForbidBroadcast},
 		"forbidden":          {"forbidden", "T", 0, false, "", 9, protocol.ResponseNoPermission, pull.ForbidSubscription},
 		"not subscribed":     {"otherTopic", "T", 0, false, "", 9, protocol.ResponseSubscriptionNotExist, 0},
-		"not the latest":     {"on", "T", 0, false, "", 9, protocol.ResponseSubscriptionNotLatest, 0},
+		"not the latest SQL": {"sql", "T", 0, false, "", 9, protocol.ResponseSubscriptionNotLatest, 0},
+		"not the latest tag": {"on", "T", 0, false, "", 9, protocol.ResponseSuccess, 0},
 		"SQL by heartbeat":   {"sql", "T", 0, false, "", 7, protocol.ResponsePullRetryImmediately, 0},
 		"filtered":           {"on", "T", 0, false, "", 7, protocol.ResponsePullRetryImmediately, 0},
 	} {
@@ -147,6 +148,8 @@ func TestPullChecks(t *testing.T) {
 	}
 	wrong := p.require(p.call(with(pullRequest("on", "T", 0, 0, "a >", 0), "expressionType", "SQL92")), protocol.ResponseSubscriptionParseFailed)
 	require.Contains(t, wrong, "column 4")
+	nowSQL := with(with(pullRequest("on", "T", 0, 0, "", 0), "sysFlag", "0"), "expressionType", "SQL92")
+	p.require(p.call(with(nowSQL, "subVersion", "9")), protocol.ResponseSubscriptionNotLatest)
 	req := pullRequest("on", "T", 0, 0, "*", 0)
 	req.Remove("queueOffset")
 	require.Contains(t, p.require(p.call(req), protocol.ResponseSystemError), "queueOffset")

@@ -362,8 +362,12 @@ func (svc *Service) filterOfGroup(p *PullParams, h *codec.PullHeader, g *clients
 			h.ConsumerGroup, h.Topic)
 		return reject.New(protocol.ResponseSubscriptionNotExist, remark), forbidNothing
 	}
-	// The client has a newer subscription than its last heartbeat had. The old filter could skip its messages.
+	// The old filter could skip messages of a newer subscription. Apache's client skips the heartbeat that carries it if another
+	// is under way, and the next comes 30 s later. Clients check tags themselves, so they get everything meanwhile.
 	if sub.SubVersion < h.SubVersion {
+		if IsTag(sub.ExpressionType) && IsTag(string(h.ExpressionType)) {
+			return nil, forbidNothing
+		}
 		return reject.New(protocol.ResponseSubscriptionNotLatest, "the consumer's subscription not latest"), forbidNothing
 	}
 

@@ -3,6 +3,7 @@ package logmap
 import (
 	"bytes"
 	"errors"
+	"runtime"
 	"slices"
 	"time"
 
@@ -145,7 +146,21 @@ func (l *Loan) load(p part) bool {
 		return false
 	}
 	defer p.w.leave()
-	return p.w.view.Load(l.extents[p.first:p.end]) == nil
+	extents := l.extents[p.first:p.end]
+	return p.w.view.Load(extents) == nil && vfs.CatchFault(func() { warm(p.w.view.Bytes(), extents) }) == nil
+}
+
+// warm brings scattered records into the processor's cache. Here their misses overlap, where a parser waits for each in turn.
+func warm(b []byte, extents []vfs.Extent) {
+	const cacheLine = 64
+	var sum byte
+	for _, e := range extents {
+		for at := e.To - 1; at >= e.From && e.To-e.From <= pageBytes; at -= cacheLine {
+			sum += b[at]
+		}
+		sum += b[e.From]
+	}
+	runtime.KeepAlive(sum)
 }
 
 // Read calls f with the bytes of s, which the last Load was given. It returns false if the loan lacks them, or if f

@@ -26,11 +26,16 @@ type call struct {
 	text string
 }
 
-func (w *world) pages() {
-	c := w.connect()
-	consumer := must(c.NewPushConsumer(client.PushConsumerOptions{Group: "shown", Handler: ignore}))
+// online starts a member of group, for the calls that ask a running consumer.
+func (w *world) online(c *client.Client, group string) {
+	consumer := must(c.NewPushConsumer(client.PushConsumerOptions{Group: group, Handler: ignore}))
 	require.NoError(w.b, consumer.Subscribe("topic-1", client.Expression{}))
 	require.NoError(w.b, consumer.Start(w.ctx))
+}
+
+func (w *world) pages() {
+	c := w.connect()
+	w.online(c, "shown")
 	defer func() { require.NoError(w.b, c.Close(w.ctx)) }()
 
 	for _, c := range []call{
@@ -100,9 +105,7 @@ func (w *world) commands() {
 		assert.True(w.b, timed || slices.Contains(slices.Concat(elsewhere, untimed), f[1]), "mqadmin %s has no row", f[1])
 	}
 
-	consumer := must(w.client.NewPushConsumer(client.PushConsumerOptions{Group: "online", Handler: ignore}))
-	require.NoError(w.b, consumer.Subscribe("topic-1", client.Expression{}))
-	require.NoError(w.b, consumer.Start(w.ctx))
+	w.online(w.client, "online")
 	words := map[string]string{
 		"B": "-b " + w.node.Addr, "C": "-c DefaultCluster", "DIR": w.dir, "OFFSET_ID": w.sent.OffsetID, "UNIQUE_ID": w.sent.ID,
 		"TOPICS":   w.file("topics.json", "[", `{"topicName":"listed-%d","readQueueNums":4,"writeQueueNums":4,"perm":6}`, "]", topics/10),

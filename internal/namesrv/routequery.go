@@ -91,12 +91,10 @@ func (m *RouteInfoManager) Topics() []string {
 // TopicsOfCluster lists the topics that a broker of the cluster has.
 func (m *RouteInfoManager) TopicsOfCluster(cluster string) []string {
 	return m.topicsWhere(func(queues queueList) bool {
-		for _, q := range queues {
-			if _, ok := m.clusters[cluster][q.BrokerName]; ok {
-				return true
-			}
-		}
-		return false
+		return slices.ContainsFunc(queues, func(q protocol.QueueData) bool {
+			_, ok := m.clusters[cluster][q.BrokerName]
+			return ok
+		})
 	})
 }
 

@@ -92,12 +92,7 @@ func (r *ackRing) release(local int64) {
 // open reports whether all marks are at the largest position, so that no append waits for them. That is the case in a
 // pair whose acks wait for no slave.
 func (r *ackRing) open() bool {
-	for _, m := range r.marks {
-		if m.Load() != math.MaxInt64 {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(r.marks, func(m *watermark.Mark) bool { return m.Load() != math.MaxInt64 })
 }
 
 // fail completes all waiting appends with err, except those that all positions have passed: these

@@ -1,6 +1,9 @@
 package ledger
 
-import "sync"
+import (
+	"slices"
+	"sync"
+)
 
 // Tally checks that every consumer group receives every acknowledged message, while they pass. It forgets messages once all
 // groups have them, so its memory is bounded however long a load lasts. Safe for concurrent use.
@@ -71,15 +74,7 @@ func (t *Tally) on(seq int64, f func(p *page, i int64)) {
 }
 
 func (p *page) complete() bool {
-	if p.answered < pageMessages {
-		return false
-	}
-	for _, n := range p.matched {
-		if n < p.acked {
-			return false
-		}
-	}
-	return true
+	return p.answered >= pageMessages && !slices.ContainsFunc(p.matched, func(n int64) bool { return n < p.acked })
 }
 
 func (s *tallySender) closeOldest() {

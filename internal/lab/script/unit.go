@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -46,15 +47,7 @@ func Unit(t *testing.T, program, unit string, args ...string) {
 		}
 		status, ok := exit.Sys().(syscall.WaitStatus)
 		require.True(t, ok)
-		if status.Signaled() {
-			return true
-		}
-		for _, code := range settings["RestartPreventExitStatus"] {
-			if code == strconv.Itoa(status.ExitStatus()) {
-				return false
-			}
-		}
-		return true
+		return status.Signaled() || !slices.Contains(settings["RestartPreventExitStatus"], strconv.Itoa(status.ExitStatus()))
 	}
 
 	taken, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")

@@ -7,8 +7,6 @@ const (
 	PullCommitOffset = 1 << iota // CommitOffset is to be stored
 	PullSuspend                  // the broker may hold the request until there is something
 	PullSubscription             // the request has a Subscription
-	PullClassFilter              // removed in 5.0
-	PullLite                     // from a lite pull consumer
 )
 
 // PullHeader is the header of a pull (PullMessageRequestHeader). Texts alias the command.

@@ -11,7 +11,6 @@ const (
 	VersionFilterServers  = 37  // below it a broker registers with the bare topic table
 	VersionRelay          = 62  // below it a consumer cannot report its running info
 	VersionResetOffset    = 28  // below it a consumer takes no request to reset offsets
-	VersionStandardJSON   = 401 // from it on a route has quoted integer keys
 	VersionMappings       = 413 // from it on a compressed registration has static-topic mappings
 	VersionBeatsOnConnect = 453 // from it on a client sends a heartbeat with each new connection
 	versionHigher         = 612

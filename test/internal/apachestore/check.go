@@ -374,12 +374,7 @@ func (c *checker) keyAfterRecovery(q KeyQuery, got []int64) bool {
 	if len(got) == q.Max { // the newest ones
 		want = slices.DeleteFunc(want, func(pos int64) bool { return pos < got[0] })
 	}
-	for _, pos := range want {
-		if !slices.Contains(got, pos) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(want, func(pos int64) bool { return !slices.Contains(got, pos) })
 }
 
 // time compares with the answers of 5.x, which are: the first offset whose store time is not before

@@ -63,8 +63,7 @@ type ScheduleService struct {
 	ahead   map[int][]span // by level, in order
 	dirty   bool           // offsets have changed since the last save
 	Data    protocol.DataVersion
-	steps   int // calls of finish
-	master  bool
+	steps   int        // calls of finish
 	group   *run.Group // while it runs
 }
 
@@ -140,7 +139,7 @@ func (s *ScheduleService) adopt(doc []byte) error {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.master {
+	if s.group != nil {
 		return nil
 	}
 	s.Data = f.DataVersion
@@ -219,15 +218,15 @@ func (s *ScheduleService) Progress() map[int][2]int64 {
 // SetMaster starts or stops delivery. When it returns after false, nothing is delivered any more.
 func (s *ScheduleService) SetMaster(master bool) {
 	s.mu.Lock()
-	if s.master == master {
+	group := s.group
+	if (group != nil) == master {
 		s.mu.Unlock()
 		return
 	}
-	s.master = master
-	group := s.group
+	s.group = nil
 	if master {
-		s.group = run.New(context.Background(), "schedule")
-		group = s.group
+		group = run.New(context.Background(), "schedule")
+		s.group = group
 	}
 	s.mu.Unlock()
 

@@ -50,7 +50,7 @@ func (s *Service) sample(last Count) (total Count) {
 func (s *Service) Near() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.master {
+	if s.group == nil {
 		return 0
 	}
 	return s.near
@@ -72,7 +72,7 @@ func (s *Service) Progress() Progress {
 		InRate:  s.inRate,
 		OutRate: s.outRate,
 	}
-	if s.master {
+	if s.group != nil {
 		p.Read = s.taken
 		p.Unread = max(high-s.taken, 0)
 		p.Late = s.overdue

@@ -153,8 +153,7 @@ type Service struct {
 	next      *State  // to be saved when it is safe
 	pending   []State // adopted states that wait for this log to grow to their length
 	dirty     bool
-	master    bool
-	group     *run.Group
+	group     *run.Group // while this node delivers
 
 	counting  sync.Mutex // guards the fields below, for Ahead
 	ahead     [len(AheadBounds)]int64
@@ -178,15 +177,15 @@ func New(o Options) *Service {
 // SetMaster starts or stops delivery. When it returns after false, nothing is delivered any more.
 func (s *Service) SetMaster(master bool) {
 	s.mu.Lock()
-	if s.master == master {
+	group := s.group
+	if (group != nil) == master {
 		s.mu.Unlock()
 		return
 	}
-	s.master = master
-	group := s.group
+	s.group = nil
 	if master {
-		s.group = run.New(context.Background(), "timer")
-		group = s.group
+		group = run.New(context.Background(), "timer")
+		s.group = group
 	}
 	s.mu.Unlock()
 

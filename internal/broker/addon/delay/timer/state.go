@@ -208,7 +208,7 @@ func (s *Service) Adopt(doc []byte) error {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.master {
+	if s.group != nil {
 		return nil // this node delivers, so its own state counts
 	}
 	s.settle()

@@ -425,8 +425,8 @@ func TestBadSectorAtStart(t *testing.T) {
 	})
 }
 
-// Without a state file a start reads more of the log: for lost keys if there are any, and to write it again. Its refusal
-// has the cure, too.
+// Without a state file a start reads more of the log: for lost keys if there are any, and to write it again. It repairs
+// a bad sector there too, or its refusal has the cure.
 func TestBadSectorWithoutState(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		for _, property := range []string{message.PropKeys, "note"} {
@@ -441,14 +441,26 @@ func TestBadSectorWithoutState(t *testing.T) {
 			for range 40 {
 				mustAppend(t, s, bytes.Clone(rec))
 			}
+			end := s.Written()
 			require.NoError(t, s.Close())
-
 			require.NoError(t, heap.Remove(o.Dir+"/rmq/state"))
-			o.FS = vfstest.NewFaulty(heap, vfstest.Rule{
-				Op: vfs.OpRead, Match: segmentName(0), Err: vfs.ErrIO, Sector: true, Offset: 14 << 10,
-			})
-			_, err = Open(t.Context(), o)
-			require.ErrorContains(t, err, "mqadmin store repair", property)
+
+			for _, pos := range []int64{14 << 10, 20 << 10, end - 1} {
+				badSector := func() vfs.FS {
+					return vfstest.NewFaulty(heap.KillImage(), vfstest.Rule{
+						Op: vfs.OpRead, Match: segmentName(pos), Err: vfs.ErrIO, Sector: true, Offset: pos % (16 << 10),
+					})
+				}
+				o.FS = badSector()
+				_, err = Open(t.Context(), o)
+				require.ErrorContains(t, err, "mqadmin store repair", "%s at %d", property, pos)
+
+				replicated, text := healing(badSector(), &heapReplica{heap: heap})
+				s, err = Open(t.Context(), replicated)
+				require.NoError(t, err, "%s at %d: %s", property, pos, text)
+				require.Len(t, scanAll(t, s), 40)
+				require.NoError(t, s.Close())
+			}
 		}
 	})
 }

@@ -445,8 +445,9 @@ func (s *Store) foreignStart(
 		return low, nil
 	}
 
-	// After a clean stop only the newest segment can have records that the queues lack.
-	if !ld.aborted {
+	// After a clean stop only the newest segment can have records that the queues lack. A log that has lost its state is written
+	// again from further back, and only the scan repairs what cannot be read there.
+	if s.report.Clean || !ld.aborted && !s.heal.Replicated() {
 		return s.newestSegment(files, s.queues.MaxPos(), math.MaxInt64, low), nil
 	}
 
@@ -515,6 +516,8 @@ func (s *Store) indexHole(
 		switch {
 		case ctx.Err() != nil:
 			return -1, context.Cause(ctx)
+		case errors.Is(err, vfs.ErrIO) && s.heal.Replicated():
+			return reached, nil // there may be a hole, and the scan that rebuilds the index repairs the page
 		case errors.As(err, new(*FileError)):
 			return -1, s.log.AsBadSector(reached, err)
 		case hole >= 0:

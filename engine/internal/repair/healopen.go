@@ -93,8 +93,9 @@ func (h *Healer) AtOpen(ctx context.Context, ld *Opening, pos int64, cause error
 	if torn && !follows || expected {
 		return false, file.Err
 	}
-	if archived := follows && next <= h.archiveEnd(); alone && !archived && ld.State != nil && pos < ld.State.Flushed {
-		return false, nil // the start is refused: a backup or a mount may bring the bytes back
+	mayReturn := ld.State != nil && pos < ld.State.Flushed || unreadable && !follows
+	if archived := follows && next <= h.archiveEnd(); alone && !archived && mayReturn {
+		return false, nil // the start is refused: a backup, a mount or the next read may bring the bytes back
 	}
 
 	to := next

@@ -441,6 +441,12 @@ func (s *Store) foreignStart(
 		s.o.Logger.Warn("consume queues unreadable: rebuilding them", "err", err)
 		return low, s.rebuildDerived(ctx)
 	}
+	if ld.Former != nil && s.heal.Replicated() {
+		// The disk may have changed the checkpoint, and the queues with it. Their checksums went with the journal.
+		ld.Queued = s.queues.MaxPos()
+		s.queues.EmptyBefore(low)
+		return low, s.rebuildDerived(ctx)
+	}
 	if s.report.IndexRebuilt {
 		return low, nil
 	}
@@ -502,7 +508,7 @@ func (s *Store) indexHole(
 		}
 		before, err := s.index.LastBefore(end)
 		if err != nil {
-			return -1, err
+			return low, nil //nolint:nilerr // an index that cannot be read is rebuilt
 		}
 
 		hole := int64(-1)
@@ -573,7 +579,7 @@ func (s *Store) confirmed(ld *loaded, pos int64) int64 {
 	if ld.State != nil {
 		pos = max(pos, ld.State.Confirm)
 	}
-	return max(pos, s.queues.MaxPos()) // a record in a queue was visible
+	return max(pos, ld.Queued, s.queues.MaxPos()) // a record in a queue was visible
 }
 
 // scan checks every record from pos on and adds it to queues and index, unless readers may not see it yet.

@@ -24,6 +24,7 @@ import (
 type Opening struct {
 	State                     *layout.StoreState // nil: missing, unreadable or out of date
 	Acked                     int64              // the position in the file of that name, or 0
+	Queued                    int64              // the end of the records in queues that the start has emptied, or 0
 	Former                    *layout.StoreState // without State: one whose range the log must have all the same
 	MayBeOwn                  bool               // it is adopted only for its checkpoint, which may be corrupt instead
 	Adopted, Rebooted, Closed bool               // as in the report of the recovery
@@ -78,7 +79,7 @@ func (h *Healer) AtOpen(ctx context.Context, ld *Opening, pos int64, cause error
 	// Apache leaves stale records after the end of its log. Its queues tell them from those after a hole.
 	// A log that may be our own is left to the replicas, since they would truncate their intact copies to match.
 	mayBeStale := ld.Adopted && pos >= promised && (!ld.MayBeOwn || !h.Replicated())
-	if mayBeStale && !unreadable && h.queues.MaxPos() <= next {
+	if mayBeStale && !unreadable && max(ld.Queued, h.queues.MaxPos()) <= next {
 		return false, nil
 	}
 	torn := pos >= promised && !unreadable && file.Unreadable(pos, next) == nil && ld.looksTorn(file, pos, next, follows)

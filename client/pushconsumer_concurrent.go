@@ -182,10 +182,7 @@ func (p *PushConsumer) resend(ctx context.Context, m *MessageExt, level, maxTime
 		return err
 	}
 
-	origin := m.Property(propOriginID)
-	if origin == "" {
-		origin = m.ID()
-	}
+	origin := cmp.Or(m.Property(propOriginID), m.ID())
 	// The copy keeps all properties except those that are set below, and the checksum of the old record.
 	skip := map[string]bool{
 		message.PropDelay: true,

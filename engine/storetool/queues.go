@@ -72,10 +72,7 @@ func (v *queueView) place(n int64) (string, int64) {
 	if v.j != nil && n >= v.j.base {
 		return path.Join(v.s.o.Dir, "rmq", layout.Journal), -1
 	}
-	dir := v.dir
-	if dir == "" {
-		dir = path.Join(v.s.o.QueueDir, v.s.topicDirs.Name(v.topic), strconv.Itoa(int(v.id)))
-	}
+	dir := cmp.Or(v.dir, path.Join(v.s.o.QueueDir, v.s.topicDirs.Name(v.topic), strconv.Itoa(int(v.id))))
 	size := v.s.o.QueueFileBytes
 	at := n * format.CQEntryBytes
 	name := format.FileName(at - at%size)

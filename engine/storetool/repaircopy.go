@@ -30,10 +30,7 @@ var (
 
 // copy writes the result to <destination>.partial, and renames it when it is complete.
 func (r *repairer) copy(ctx context.Context) (err error) {
-	to := r.o.To
-	if to == "" {
-		to = strings.TrimRight(r.s.o.Dir, "/") + "-repaired"
-	}
+	to := cmp.Or(r.o.To, strings.TrimRight(r.s.o.Dir, "/")+"-repaired")
 	to = path.Clean(filepath.ToSlash(to))
 	if _, err := r.fs.Stat(to); !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%s %w: name another directory with --to", to, ErrExists)

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -48,9 +49,7 @@ func viewTrace(ctx context.Context, v *visit) (any, error) {
 		Find:  strings.TrimSpace(v.form.Get("find")),
 		Topic: strings.TrimSpace(v.form.Get("topic")),
 	}
-	if d.Topic == "" {
-		d.Topic = overview.TraceTopic
-	}
+	d.Topic = cmp.Or(d.Topic, overview.TraceTopic)
 	// All teams write to the usual topic, so none has the right to read it.
 	if d.Topic == overview.TraceTopic {
 		ctx = unfiltered(ctx)

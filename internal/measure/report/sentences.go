@@ -163,10 +163,7 @@ func brokenText(p *results.CellSummary) string {
 		if !g.Breaks {
 			continue
 		}
-		text := g.Note
-		if text == "" {
-			text = fmt.Sprintf("%s %s, limit %s", g.Title(), g.Value, g.Limit)
-		}
+		text := cmp.Or(g.Note, fmt.Sprintf("%s %s, limit %s", g.Title(), g.Value, g.Limit))
 		why = append(why, text)
 	}
 	return strings.Join(why, "; ")

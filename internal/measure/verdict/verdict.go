@@ -4,6 +4,7 @@
 package verdict
 
 import (
+	"cmp"
 	"math"
 	"slices"
 )
@@ -96,10 +97,7 @@ func (r Rule) decide(mean, variance, freedom float64, rounds int) Verdict {
 	v.Low = math.Exp(mean - reach)
 	v.High = math.Exp(mean + reach)
 
-	band := r.Band
-	if band == 0 {
-		band = Band
-	}
+	band := cmp.Or(r.Band, Band)
 	// Both tests are on logarithms, so swapping the sides only swaps better and worse.
 	switch {
 	case math.Abs(mean)+reach <= math.Log1p(band) && !r.NoTie:

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"io/fs"
@@ -189,9 +190,7 @@ func (c *TLSConfig) ConsoleTLSAs(as TLSClientConfig, log *slog.Logger) (*tls.Con
 	if c.TLSMode != TLSEnforcing {
 		return nil, nil
 	}
-	if as.TLSClientTrust == "" {
-		as.TLSClientTrust = c.TLSTrust
-	}
+	as.TLSClientTrust = cmp.Or(as.TLSClientTrust, c.TLSTrust)
 	// A server that only asks for a certificate would reject one from the CA of the servers.
 	twoCAs := c.TLSTrust != "" && c.TLSTrust != as.TLSClientTrust
 	if as.TLSClientCert == "" && (!twoCAs || c.TLSNeedClientAuth == "require") {

@@ -1,6 +1,7 @@
 package produce
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -111,10 +112,7 @@ func (svc *Service) takeBack(req *codec.Command, h *SendBackHeader) *reject.Erro
 				return reject.Of(err)
 			}
 		}
-		level := h.DelayLevel
-		if level == 0 {
-			level = FirstRetryLevel + d.ReconsumeTimes
-		}
+		level := cmp.Or(h.DelayLevel, FirstRetryLevel+d.ReconsumeTimes)
 		d.Replace(message.PropDelay, strconv.Itoa(int(level)))
 	}
 

@@ -749,3 +749,21 @@ func TestScanPassesBadSector(t *testing.T) {
 		require.NoError(t, s.Close())
 	})
 }
+
+// A replica that has recorded no sync yet must not begin after a lost first segment: its followers would drop their copies.
+func TestFirstSegmentLostBeforeAnySync(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		heap := vfstest.NewHeap()
+		o, _ := healing(heap, &heapReplica{heap: heap})
+		s := open(t, o)
+		lost := heap.KillImage()
+		require.NoError(t, s.Close())
+		require.NoError(t, repair.SetLength(lost, segmentName(16<<10), 16<<10))
+		require.NoError(t, disk.RemoveIfThere(lost, segmentName(0)))
+
+		o.FS = lost
+		s = open(t, o)
+		require.Zero(t, s.Written())
+		require.NoError(t, s.Close())
+	})
+}

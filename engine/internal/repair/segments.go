@@ -41,6 +41,8 @@ func (h *Healer) RestoreSegments(ld *Opening) error {
 		return nil
 	case state == nil && starts[0] > 0 && h.Replicated() && h.isEmpty(starts[0]):
 		first = starts[0] - o.SegmentBytes // retention never takes the last segment with records
+	case state != nil && ld.promised() <= state.Start && h.Replicated() && starts[0] == o.SegmentBytes*(state.Start/o.SegmentBytes+1):
+		first = starts[0] - o.SegmentBytes // no sync is recorded, but the log began there, and the replicas may have it
 	default:
 		first = starts[0]
 	}

@@ -508,7 +508,7 @@ func (s *Store) indexHole(
 		}
 		before, err := s.index.LastBefore(end)
 		if err != nil {
-			return low, nil //nolint:nilerr // an index that cannot be read is rebuilt
+			return low, nil // an index that cannot be read is rebuilt
 		}
 
 		hole := int64(-1)

@@ -96,6 +96,7 @@ func brokerQuestions() []question {
 		topic = "Asked"
 	)
 	topicFields := "topic=%s defaultTopic=TBW102 readQueueNums=4 writeQueueNums=4 perm=6 topicFilterType=SINGLE_TAG topicSysFlag=0 order=false"
+	newer := strings.Replace(pull("AskedGroup", topic, "0", "0", "0", "*"), "subVersion=0", "subVersion=9", 1)
 	return []question{
 		{name: "create topic", code: codec.RequestUpdateAndCreateTopic, ext: fmt.Sprintf(topicFields, topic)},
 		{name: "create topic, illegal name", code: codec.RequestUpdateAndCreateTopic, ext: fmt.Sprintf(topicFields, "a~b")},
@@ -152,7 +153,8 @@ func brokerQuestions() []question {
 		{name: "members after a heartbeat", code: codec.RequestGetConsumerListByGroup, ext: "consumerGroup=AskedGroup"},
 		{name: "pull after a heartbeat", code: P, ext: pull("AskedGroup", topic, "0", "0", "0", "*")},
 		{name: "pull what is not subscribed", code: P, ext: pull("AskedGroup", "TBW102", "0", "0", "0", "*")},
-		{name: "pull, newer subscription", code: P, ext: strings.Replace(pull("AskedGroup", topic, "0", "0", "0", "*"), "subVersion=0", "subVersion=9", 1)},
+		{name: "pull, newer subscription", code: P, ext: newer, differ: "Apache's client would wait up to 30 s for its next heartbeat"},
+		{name: "pull, newer subscription by SQL", code: P, ext: newer + " expressionType=SQL92"},
 		{name: "connections", code: codec.RequestGetConsumerConnectionList, ext: "consumerGroup=AskedGroup"},
 		{name: "connections, nobody", code: codec.RequestGetConsumerConnectionList, ext: "consumerGroup=NoGroup"},
 		{name: "producer connections", code: codec.RequestGetProducerConnectionList, ext: "producerGroup=PG"},

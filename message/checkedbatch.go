@@ -14,44 +14,46 @@ type CheckedBatch struct {
 	items []byte
 	sizes []int32 // of the records
 	bytes int
-	// keyAt is the distance of the end of the unique key from the end of each item. It is 0 unless all have the same properties.
-	keyAt int
+	alike bool // all items have the same properties, apart from the end of their unique keys
+	keyAt int  // then the distance of that from the end of each item, if they have their own
 
-	topic []byte // with its length
-	end   []byte // what follows the properties of an item, from the byte that ends the last of them
+	count int    // of the messages
+	packs []pack // one for each record if they are inner batches
+
+	topic   []byte // with its length
+	lead    []byte // the first unique key as a property, if the items have none
+	counter int    // at the end of that key
+	end     []byte // what follows the properties of an item, from the byte that ends the last of them
 }
 
 // Check takes outer and items as [AppendBatchRecords] does, and keeps items. It reports false unless each item has a body, and
 // properties that can be stored as they are and that plain accepts. AppendBatchRecords then makes the records, or names the
 // error. plain is not asked about properties that differ from the previous ones only in the end of the unique key.
 func (b *CheckedBatch) Check(outer *Message, items []byte, plain func(Properties) bool) bool {
-	b.bytes = 0
-	f := &b.form
-	if !outer.CRCSlot || outer.SysFlag.Transaction() != 0 || outer.Properties.open() || outer.Properties.alone() != "" ||
-		f.init(outer, 0, outer.Properties) != nil {
+	return b.CheckWithKeys(outer, items, BatchKeys{}, plain)
+}
+
+// CheckWithKeys is Check for items that may leave their unique keys to keys. plain must then reject those that have one.
+func (b *CheckedBatch) CheckWithKeys(outer *Message, items []byte, keys BatchKeys, plain func(Properties) bool) bool {
+	if !b.begin(outer, keys) {
 		return false
 	}
-	b.topic = f.appendTopic(b.topic[:0])
-	b.end = append(append(append(b.end[:0], valueEnd), f.more...), emptySlot...)
-
-	sizes, total := b.sizes[:0], int64(0)
-	var pattern keyPattern
+	sizes, total := b.sizes, int64(0)
+	var known knownProperties
 	var beside int // bytes of a record beside its body
 	for rest := items; len(rest) > 0; {
 		size, _, body, props, complaint := batchItem(rest)
 		if complaint != "" || len(body) == 0 {
 			return false
 		}
-		if !pattern.matches(props) {
-			n := len(props) + len(b.endOf(props))
-			if n > MaxPropertiesBytes || props.alone() != "" || len(f.withoutCRC(props)) != len(props) || !plain(props) {
+		if !known.has(props) {
+			n := len(b.lead) + len(props) + len(b.endOf(props))
+			if n > MaxPropertiesBytes || !b.storable(props, plain) {
 				return false
 			}
-			uniq, _, _ := props.Scan()
-			if b.keyAt = 0; pattern.learn(props, uniq) && len(sizes) == 0 {
-				b.keyAt = len(pattern.after) + KeyEndBytes
-			}
-			beside = f.headLen + len(b.topic) + 2 + n
+			b.alike = len(sizes) == 0 && (len(b.lead) > 0 || len(known.before) > 0)
+			b.keyAt = len(known.after) + KeyEndBytes
+			beside = b.form.headLen + len(b.topic) + 2 + n
 		}
 		sizes = append(sizes, int32(beside+len(body)))
 		total += int64(beside + len(body))
@@ -61,7 +63,50 @@ func (b *CheckedBatch) Check(outer *Message, items []byte, plain func(Properties
 		return false
 	}
 	b.items, b.sizes, b.bytes = items, sizes, int(total)
+	b.count = len(sizes)
 	return total > 0
+}
+
+// begin empties b, and encodes what its records have in common.
+func (b *CheckedBatch) begin(outer *Message, keys BatchKeys) bool {
+	clear(b.packs)
+	*b = CheckedBatch{sizes: b.sizes[:0], packs: b.packs[:0], topic: b.topic[:0], lead: b.lead[:0], end: b.end[:0]}
+	f := &b.form
+	if !outer.CRCSlot || outer.SysFlag.Transaction() != 0 || outer.SysFlag.Has(FlagInnerBatch) || outer.Properties.open() ||
+		outer.Properties.alone() != "" || keys.First != nil && !keys.Valid() || f.init(outer, 0, outer.Properties) != nil {
+		return false
+	}
+	b.topic = f.appendTopic(b.topic)
+	b.end = append(b.end, valueEnd)
+	if keys.First != nil {
+		b.lead = append(append(append(b.lead, keyName...), keys.First...), valueEnd)
+		b.counter = keys.counter()
+		b.end = append(b.end, keys.wait()...)
+	}
+	b.end = append(append(b.end, f.more...), emptySlot...)
+	return true
+}
+
+// storable reports whether the properties of an item need no change.
+func (b *CheckedBatch) storable(props Properties, plain func(Properties) bool) bool {
+	return props.alone() == "" && len(b.form.withoutCRC(props)) == len(props) && plain(props)
+}
+
+// knownProperties recognises the properties of the previous item, whatever the end of a unique key in them.
+type knownProperties struct {
+	keyPattern
+	last Properties // nil before the first
+}
+
+// has reports whether props are known, and learns them if not.
+func (k *knownProperties) has(props Properties) bool {
+	if k.matches(props) || k.last != nil && string(props) == string(k.last) {
+		return true
+	}
+	uniq, _, _ := props.Scan()
+	k.learn(props, uniq)
+	k.last = props
+	return false
 }
 
 // endOf returns what follows props in their record.
@@ -86,6 +131,9 @@ func (b *CheckedBatch) Head() Head {
 // Bytes returns the size of all records, 0 unless Check has reported true.
 func (b *CheckedBatch) Bytes() int { return b.bytes }
 
+// Count returns the number of messages.
+func (b *CheckedBatch) Count() int { return b.count }
+
 // Sizes returns the size of each record.
 func (b *CheckedBatch) Sizes() []int32 { return b.sizes }
 
@@ -97,10 +145,18 @@ type Member struct {
 
 // AppendMembers appends one for each record, or none if their properties differ in more than the end of the unique key.
 func (b *CheckedBatch) AppendMembers(dst []Member) []Member {
-	if b.keyAt == 0 {
+	if !b.alike {
 		return dst
 	}
 	dst, end := slices.Grow(dst, len(b.sizes)), 0
+	if len(b.lead) > 0 {
+		keyEnd := [KeyEndBytes]byte(b.lead[len(b.lead)-1-KeyEndBytes:])
+		for i, size := range b.sizes {
+			putCounter(keyEnd[:], b.counter+i)
+			dst = append(dst, Member{size, keyEnd})
+		}
+		return dst
+	}
 	// Record and item differ in size by the same number of bytes.
 	added := int(b.sizes[0]) - int(binary.BigEndian.Uint32(b.items))
 	for _, size := range b.sizes {
@@ -112,6 +168,10 @@ func (b *CheckedBatch) AppendMembers(dst []Member) []Member {
 
 // Put writes the stamped records into dst, which has Bytes. The first one gets queueOffset and pos.
 func (b *CheckedBatch) Put(dst []byte, queueOffset, pos, storeMillis int64) {
+	if b.Packed() {
+		b.putPacked(dst, queueOffset, pos, storeMillis)
+		return
+	}
 	be := binary.BigEndian
 	head, headLen := b.form.head, b.form.headLen
 	be.PutUint64(head[offBornHost+b.Head().SysFlag.bornBytes():], uint64(storeMillis))
@@ -120,7 +180,7 @@ func (b *CheckedBatch) Put(dst []byte, queueOffset, pos, storeMillis int64) {
 	// cache has to wait for them.
 	const groupBytes = 8 << 10
 	items, at, sealed := b.items, 0, 0
-	for _, size := range b.sizes {
+	for i, size := range b.sizes {
 		end := itemOffBody + int(be.Uint32(items[itemOffBodyLen:]))
 		body, props := items[itemOffBody:end], Properties(items[end+2:be.Uint32(items)])
 
@@ -136,7 +196,11 @@ func (b *CheckedBatch) Put(dst []byte, queueOffset, pos, storeMillis int64) {
 		n := headLen + copy(rec[headLen:], body)
 		n += copy(rec[n:], b.topic)
 		be.PutUint16(rec[n:], uint16(len(rec)-n-2))
-		n += 2 + copy(rec[n+2:], props)
+		if n += 2; len(b.lead) > 0 {
+			n += copy(rec[n:], b.lead)
+			putCounter(rec[:n-1], b.counter+i)
+		}
+		n += copy(rec[n:], props)
 		copy(rec[n:], b.endOf(props))
 
 		items = items[end+2+len(props):]

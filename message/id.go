@@ -51,6 +51,13 @@ func AppendID(dst []byte, id ID) []byte {
 	return AppendRawID(dst, host, id.Pos)
 }
 
+// AppendMemberIDs appends the ids of the n members of the inner batch at first, joined by commas.
+func AppendMemberIDs(dst []byte, first ID, n int) []byte {
+	return AppendIDs(dst, first, memberSteps[:n])
+}
+
+var memberSteps = slices.Repeat([]int32{1}, MaxInnerMessages)
+
 // AppendIDs appends the ids of records that follow each other from first on and have these sizes, joined by commas.
 func AppendIDs(dst []byte, first ID, sizes []int32) []byte {
 	if len(sizes) == 0 {

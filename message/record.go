@@ -291,6 +291,9 @@ func StampRecord(rec []byte, queueOffset, pos, storeMillis int64) {
 	be.PutUint64(rec[offPhysical:], uint64(pos))
 	flag := SysFlag(be.Uint32(rec[offSysFlag:]))
 	be.PutUint64(rec[offBornHost+flag.bornBytes():], uint64(storeMillis))
+	if flag.InnerBatch() {
+		stampBase(rec, queueOffset)
+	}
 	renewCRC(rec)
 }
 

@@ -56,7 +56,7 @@ const (
 // Begin makes r the model if the bytes after it are likely to be a sibling. Those of r must stay valid while Next is used.
 func (s *Siblings) Begin(r *Record, after []byte) bool {
 	head := bodyAt(r.raw) + 4
-	if len(after) < head || !sameBatch(after, r.raw, head) {
+	if len(after) < head || r.SysFlag.InnerBatch() || !sameBatch(after, r.raw, head) {
 		return false
 	}
 	if s.rest > 0 {

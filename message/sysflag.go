@@ -1,5 +1,9 @@
 package message
 
+import (
+	"cmp"
+)
+
 // SysFlag are the system flags of a message (org.apache.rocketmq.common.sysflag.MessageSysFlag).
 type SysFlag int32
 
@@ -35,6 +39,11 @@ func (s SysFlag) Transaction() SysFlag {
 // Compression is the compression type: 0 (zlib, the old way), [FlagLZ4], [FlagZstd] or [FlagZlib].
 func (s SysFlag) Compression() SysFlag {
 	return s & compressionTypes
+}
+
+// format is Compression with a value for the old way.
+func (s SysFlag) format() SysFlag {
+	return cmp.Or(s.Compression(), FlagZlib)
 }
 
 // ConsumesOffset reports whether a record takes a place in its consume queue: prepared and

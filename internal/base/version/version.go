@@ -50,6 +50,11 @@ func Metric() prometheus.Collector {
 	return prometheus.NewGaugeFunc(opts, func() float64 { return 1 })
 }
 
+// NoBatches is the reason why a node gets no log that has had inner batches.
+func NoBatches(peer string) string {
+	return peer + " cannot read the inner batches of this log (queue.type=BatchCQ): run rmq 1.1 or later there"
+}
+
 // TooOld is the advice for a peer whose handshake lacks what every node of 1.0 sends.
 func TooOld(peer string) string {
 	return peer + " runs a release before 1.0: upgrade all nodes to 1.0 first, or stop them all for the upgrade"

@@ -80,7 +80,7 @@ type PushConsumerOptions struct {
 	Concurrency int
 	// BatchSize is the largest number of messages for one call of the handler. Default 1.
 	BatchSize int
-	// PullBatch is the largest number of messages of one pull. Default 32.
+	// PullBatch is the largest number of messages of one pull, apart from the rest of an inner batch. Default 32.
 	PullBatch int
 	// Pulling a queue pauses when its cache reaches one of these limits: messages (default 1000), bytes of bodies
 	// (default 100 MiB), and, for concurrent consumers, distance between first and last offset (default 2000).

@@ -55,6 +55,8 @@
 //		sends. Those of SendAsync and AutoBatch pass producer_gather, producer_view (which lane), producer_room (back-pressure),
 //		producer_lane and producer_batch (when, and how many), producer_async and producer_callbacks.
 //		producer_outlet has the window for a broker; producer_echo, producer_drain and producer_quota find the reason for a delay
+//	receipt
+//		the cheap outcome of a send
 //	transaction recall
 //		sends with an outcome to come; timed messages taken back
 //	pullconsumer readahead
@@ -65,8 +67,8 @@
 //		the options of both consumers; their figures
 //	rebalance allocate subscription starts
 //		which member of a group reads which queue, and where it begins
-//	pull pullwatch offsets offsetstore
-//		the requests of both consumers for a queue
+//	pull pullwatch offsets offsetstore members
+//		the requests of both consumers for a queue; the messages of an inner batch
 //	intake intake_watch window
 //		the share of each queue in memory and links; late pulls; the bytes that a link carries
 //	incoming

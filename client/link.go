@@ -23,7 +23,8 @@ type link struct {
 	// silent is set from a missed response until the next one. Work that spans several brokers skips a silent one.
 	silent  atomic.Bool
 	probing atomic.Bool
-	beating gate // held over a heartbeat, so that it cannot register a group again that has left
+	compact atomic.Bool // its last response to a batch has offered compact batches
+	beating gate        // held over a heartbeat, so that it cannot register a group again that has left
 }
 
 func (c *Client) link(addr string) *link {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"rmq/internal/base/compress"
 	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -135,10 +136,9 @@ func (m *Message) checkContent(maxBytes int) error {
 	return nil
 }
 
-// bare reports whether m has the properties of a message that sets none.
+// bare reports whether appendOwn has nothing to append.
 func (m *Message) bare() bool {
-	return len(m.Tags)|len(m.Keys)|len(m.ShardingKey)|len(m.LiteTopic)|len(m.Properties)|m.DelayLevel == 0 &&
-		!m.NoWait && m.DeliverAt.IsZero()
+	return len(m.Tags)|len(m.Keys)|len(m.ShardingKey)|len(m.LiteTopic)|len(m.Properties)|m.DelayLevel == 0 && m.DeliverAt.IsZero()
 }
 
 // propertiesRoom is the number of property bytes that most messages need beside unique key, tag and sharding key.
@@ -150,14 +150,19 @@ func (m *Message) appendProperties(dst []byte, uniqueKey string) ([]byte, error)
 	size := len(message.PropUniqKey) + len(uniqueKey) + len(m.Tags) + len(m.ShardingKey) + 2*len(m.LiteTopic)
 	dst = slices.Grow(dst, size+propertiesRoom)
 
-	dst = message.AppendProperty(dst, message.PropUniqKey, uniqueKey)
+	dst, _ = m.appendOwn(message.AppendProperty(dst, message.PropUniqKey, uniqueKey), 0) // the length is checked below
+	dst = message.AppendProperty(dst, message.PropWait, strconv.FormatBool(!m.NoWait))
+	return dst, checkProperties(len(dst))
+}
+
+// appendOwn appends the properties of m without UNIQ_KEY and WAIT, which will take so many more bytes.
+func (m *Message) appendOwn(dst []byte, added int) ([]byte, error) {
 	if m.Tags != "" {
 		dst = message.AppendProperty(dst, message.PropTags, m.Tags)
 	}
 	if len(m.Keys) > 0 {
 		dst = message.AppendProperty(dst, message.PropKeys, strings.Join(m.Keys, " "))
 	}
-	dst = message.AppendProperty(dst, message.PropWait, strconv.FormatBool(!m.NoWait))
 	if m.DelayLevel > 0 {
 		dst = message.AppendProperty(dst, message.PropDelay, strconv.Itoa(m.DelayLevel))
 	}
@@ -176,15 +181,18 @@ func (m *Message) appendProperties(dst []byte, uniqueKey string) ([]byte, error)
 			dst = message.AppendProperty(dst, name, m.Properties[name])
 		}
 	}
+	return dst, checkProperties(len(dst) + added)
+}
 
-	if n := len(dst); n > message.MaxPropertiesBytes {
-		return nil, &LimitError{
+func checkProperties(n int) error {
+	if n > message.MaxPropertiesBytes {
+		return &LimitError{
 			"message properties",
 			fmt.Sprintf("take %d bytes, more than the limit of %d", n, message.MaxPropertiesBytes),
 			"put less into keys and properties, more into the body",
 		}
 	}
-	return dst, nil
+	return nil
 }
 
 func checkTopic(topic string) error {
@@ -242,7 +250,7 @@ type MessageExt struct {
 	ReconsumeTimes int // how often it was given back before
 	StoreBytes     int // size of the record
 
-	raw []byte // the record
+	raw []byte // the record, or the inner batch that has the message
 }
 
 // ID is the unique key that the producer gave the message, else the offset id.
@@ -297,8 +305,21 @@ func (m *MessageExt) UserProperties() map[string]string {
 	return out
 }
 
-// Record is the message as the broker stores it, or nil if the message was not read from one.
-func (m *MessageExt) Record() []byte { return m.raw }
+// Record is the message as the broker stores it, or nil if the message was not read from one. For a member of an inner batch it
+// makes the record that the broker would send to other clients.
+func (m *MessageExt) Record() []byte {
+	var r message.Record
+	if m.raw == nil || !message.IsInnerBatch(m.raw) || message.ParseRecord(m.raw, &r) != nil {
+		return m.raw
+	}
+	b := innerBatches.Get().(*message.InnerBatch)
+	defer putInnerBatch(b)
+	i := m.QueueOffset - r.QueueOffset
+	if b.Open(&r) != nil || i < 0 || i >= int64(b.Len()) {
+		return m.raw
+	}
+	return b.AppendRecord(nil, int(i))
+}
 
 // DecodeMessages decodes records that follow each other in b. The messages alias b. With an error it also returns
 // the messages before the bad one. brokerName completes [MessageExt.Queue].
@@ -381,7 +402,7 @@ func (m *MessageExt) fill(b []byte, r *message.Record, queue *MessageQueue) {
 	m.ReconsumeTimes = int(r.ReconsumeTimes)
 	m.StoreBytes = int(r.Size)
 	m.raw = b[:r.Size]
-	if r.SysFlag.Has(message.FlagCompressed) {
+	if r.SysFlag.Has(message.FlagCompressed) && !r.SysFlag.InnerBatch() {
 		m.unpack()
 	}
 }
@@ -392,7 +413,7 @@ const maxUnpacked = 256 << 20
 // unpack decompresses Body. If that fails, it sets BodyErr and leaves Body as it is.
 func (m *MessageExt) unpack() {
 	how, _ := codec.CompressionOf(int32(m.SysFlag))
-	body, err := codec.Decompress(nil, m.Body, how, maxUnpacked)
+	body, err := compress.Unpack(nil, m.Body, how, maxUnpacked)
 	if err != nil {
 		m.BodyErr = fmt.Errorf("body of message %s: %w", m.OffsetID(), err)
 		return

@@ -160,7 +160,7 @@ func (p *processQueue) park(m *MessageExt) *MessageExt {
 	own := *m
 	own.Body = bytes.Clone(m.Body)
 	own.Properties = bytes.Clone(m.Properties)
-	own.raw = bytes.Clone(m.raw)
+	own.raw = bytes.Clone(m.Record())
 	return &own
 }
 

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"rmq/internal/base/compress"
 	"rmq/internal/base/run"
 	"rmq/internal/server/quota"
 	"rmq/internal/wire/codec"
@@ -41,6 +42,9 @@ type ProducerOptions struct {
 	CompressBytes int
 	// Compression selects the algorithm: zlib (the default, which every client reads), LZ4 or Zstd.
 	Compression protocol.Compression
+	// CompressBatches compresses the smaller bodies of a batch together, for brokers of rmq 1.1 or later. A topic with
+	// queue.type=BatchCQ stores them like that. Choose LZ4 or Zstd for it: zlib is slow.
+	CompressBatches bool
 	// MaxMessageBytes bounds a body. Default 4 MiB, the limit of brokers.
 	MaxMessageBytes int
 	// NewTopicQueues is the number of queues of a topic that a broker creates on demand. Default 4.
@@ -299,7 +303,7 @@ func (p *Producer) SendOneway(ctx context.Context, m *Message, opts ...SendOptio
 
 // post writes a one-way send to the connection. After an error nothing was sent.
 func (p *Producer) post(ctx context.Context, s *sending, q MessageQueue, addr string) error {
-	req := p.request(s, q)
+	req := p.request(s, q, addr)
 	defer recycle(req)
 	if err := p.c.rpc.Oneway(ctx, addr, req); err != nil {
 		return fmt.Errorf("send to %s: %w", addr, err)
@@ -316,18 +320,22 @@ func (p *Producer) topics() []string {
 // sending is the state of one send: the encoded message and the attempts so far.
 type sending struct {
 	plan     sendPlan
-	lane     *lane    // nil: its caller makes the attempts
-	msg      *Message // the first, of a batch
-	batch    bool     // body has several messages
-	id       string   // the unique key; those of SendBatch are joined with commas
-	body     []byte   // as it is sent, perhaps compressed
-	props    []byte   // encoded properties
+	lane     *lane      // nil: its caller makes the attempts
+	msg      *Message   // the first, of a batch
+	batch    batchItems // without a count for a single message
+	id       string     // the unique key; those of SendBatch are joined with commas
+	body     []byte     // as it is sent, perhaps compressed
+	props    []byte     // encoded properties
 	sysFlag  int32
 	reply    bool // the message replies to a request
 	oneway   bool // no response comes
 	attempts int  // left to make
 	began    time.Time
 	untraced bool // the broker wants no traces
+
+	compact bool         // body has the form of codec.RequestSendCompact
+	stored  []innerBatch // from the response, if it has no id for each message
+	wish    int32        // from the response: the size of the next batches
 
 	own Message // a copy that msg points to once the caller may change the original
 
@@ -369,7 +377,7 @@ func (p *Producer) pack(body []byte) (_ []byte, sysFlag int32, _ error) {
 	if p.opt.CompressBytes < 0 || len(body) < p.opt.CompressBytes {
 		return body, 0, nil
 	}
-	packed, err := codec.Compress(nil, body, p.opt.Compression)
+	packed, err := compress.Pack(nil, body, p.opt.Compression)
 	if err != nil {
 		return nil, 0, fmt.Errorf("compress a body of %d bytes: %w", len(body), err)
 	}
@@ -387,10 +395,10 @@ func (p *Producer) prepareBatch(msgs []*Message, opts []SendOption) (*sending, e
 
 	s := &sending{
 		msg:   msgs[0],
-		batch: true,
 		began: time.Now(),
 	}
-	ids := make([]string, len(msgs))
+	b := &s.batch
+	var own []byte
 	for i, m := range msgs {
 		// A batch is one request with one header, so its fields must fit every message.
 		switch {
@@ -408,25 +416,19 @@ func (p *Producer) prepareBatch(msgs []*Message, opts []SendOption) (*sending, e
 			return nil, fmt.Errorf("message %d: %w", i, err)
 		}
 
-		ids[i] = p.c.keys.next(s.began)
-		props, err := m.appendProperties(nil, ids[i])
-		if err != nil {
+		var err error
+		if own, err = m.appendOwn(own[:0], p.c.keys.added); err != nil {
 			return nil, fmt.Errorf("message %d: %w", i, err)
 		}
-		s.body, err = message.AppendBatchItem(s.body, m.Flag, m.Body, props)
-		if err != nil {
-			return nil, fmt.Errorf("message %d: %w", i, err)
-		}
+		b.items, _ = message.AppendBatchItem(b.items, m.Flag, m.Body, own) // appendOwn has checked their length
 	}
-	if len(s.body) > p.opt.MaxMessageBytes {
-		what := fmt.Sprintf("takes %d bytes, more than the limit of %d", len(s.body), p.opt.MaxMessageBytes)
+	b.count = len(msgs)
+	b.keys = message.BatchKeys{First: p.c.keys.reserve(nil, s.began, b.count), NoWait: msgs[0].NoWait}
+	if size := len(b.items) + b.count*len(b.keys.AppendProperties(own[:0], 0, nil)); size > p.opt.MaxMessageBytes {
+		what := fmt.Sprintf("takes %d bytes, more than the limit of %d", size, p.opt.MaxMessageBytes)
 		return nil, &LimitError{"batch", what, "split it"}
 	}
-
-	s.id = strings.Join(ids, ",")
-	if msgs[0].NoWait {
-		s.props = message.AppendProperty(s.props, message.PropWait, "false")
-	}
+	s.id = string(appendKeys(nil, b.keys, 0, b.count, ","))
 	return p.planned(s, opts)
 }
 
@@ -434,7 +436,7 @@ func (p *Producer) prepareBatch(msgs []*Message, opts []SendOption) (*sending, e
 func (p *Producer) planned(s *sending, opts []SendOption) (*sending, error) {
 	s.plan = p.planOf(s.msg, opts)
 	s.attempts = s.plan.attempts
-	if s.batch {
+	if s.batch.count > 0 {
 		s.attempts = 1
 	}
 
@@ -541,7 +543,7 @@ func (p *Producer) attempt(ctx context.Context, s *sending) (*SendResult, error)
 			s.written = time.Now()
 		}
 		owed := p.c.owe(q.BrokerName, addr)
-		req := p.request(s, q)
+		req := p.request(s, q, addr)
 		resp, err := p.c.rpc.Call(ctx, addr, req)
 		recycle(req)
 		owed.paid()
@@ -604,12 +606,25 @@ func (p *Producer) answer(
 		if saysUnknown(err) {
 			return nil, &UnknownOutcomeError{"send", addr, err}
 		}
+		if s.compact && resp.Code == int32(protocol.ResponseRequestCodeNotSupported) {
+			// Another program has this address by now, or it has forwarded the batch to an earlier release.
+			p.c.link(addr).compact.Store(false)
+			s.attempts++
+			err = errNotCompact
+		}
 		return nil, fmt.Errorf("send to %s: %w", addr, err)
 	}
 
 	var h codec.SendResponse
-	if err := codec.ParseSendResponse(resp, &h); err != nil {
+	if err = codec.ParseSendResponse(resp, &h); err == nil {
+		s.stored, err = parseMembers(&h, s.batch.count)
+	}
+	if err != nil {
 		return nil, &UnknownOutcomeError{"send", addr, err}
+	}
+	if s.batch.count > 0 {
+		p.c.link(addr).compact.Store(h.Compact)
+		s.wish = h.BatchBytes
 	}
 	// A node that names another leader has forwarded the message. Later sends go there directly.
 	if leader := p.c.reachable(q.BrokerName, string(h.Leader)); leader != "" && leader != addr {
@@ -627,11 +642,17 @@ func (p *Producer) answer(
 		Region:       string(h.Region),
 		RecallHandle: string(h.RecallHandle),
 	}
+	if s.stored != nil && s.lane == nil {
+		res.OffsetID = memberIDs(s.stored)
+	}
 	if status != SendOK {
 		return res, &UnknownOutcomeError{"send", addr, resp.Err()}
 	}
 	return res, nil
 }
+
+// errNotCompact ends an attempt that does not count. The next one sends full items.
+var errNotCompact = errors.New("the broker takes no compact batches")
 
 // statusOf maps the response code of a send to its status. stored is false for a refusal.
 func statusOf(code protocol.ResponseCode) (s SendStatus, stored bool) {

@@ -85,14 +85,16 @@ func (a *async) startNow() bool {
 	a.queues = len(r.publish)
 	a.addr = addr
 	a.s.written = a.batch.began.at
+	a.p.encode(a.s, addr, a.batch.wireRoom)
 	h := a.p.header(a.s, q)
-	code := sendCode(a.s.batch)
+	code, bodyBytes := a.s.code(), len(a.s.body)
+	a.batch.ranges[0] = a.s.body
 	a.call = remoting.Call{
 		Timeout: min(a.p.opt.AttemptTimeout, a.deadline.Sub(a.s.written)),
 		Body:    a.batch,
 		Done:    a.answered,
 		Build: func(dst []byte, opaque int32) []byte {
-			return codec.AppendSendRequest(dst, code, opaque, 0, a.p.c.opt.Serialize, h, len(a.s.body))
+			return codec.AppendSendRequest(dst, code, opaque, 0, a.p.c.opt.Serialize, h, bodyBytes)
 		},
 	}
 	a.batch.readers.Add(1)

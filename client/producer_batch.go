@@ -1,8 +1,8 @@
 package client
 
 import (
+	"cmp"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,7 +18,7 @@ const maxBatchBytes = 511 << 10
 const maxBatchMessages = 3072
 
 // batch is the messages that a lane sends in one request. Each is encoded once, into the bytes that the connection
-// writes. Beside these bytes and its key a message has only a part, so that little memory is touched for it.
+// writes. Beside these bytes a message has only a part, so that little memory is touched for it.
 //
 // A batch belongs to its lane while it waits, then to its request, then to the callbacks goroutine.
 type batch struct {
@@ -35,10 +35,12 @@ type batch struct {
 	blocks    bool  // see lane.blocked
 	began     windowMark
 
-	items *[]byte   // the body of the request; from package buffers
-	keys  []keyTail // of the messages
+	items *[]byte // see batchItems; from package buffers
+	wire  *[]byte // the body of the first attempt, if that is not items; likewise
 	parts []part
-	run   keyRun
+	added int               // uniqueIDs.added
+	key   [maxKeyBytes]byte // of the first message, once the request has begun
+	props []byte            // scratch, for a single message
 
 	call   async
 	send   sending
@@ -48,8 +50,10 @@ type batch struct {
 	readers atomic.Int32
 	refs    atomic.Int32 // one for the items, and one for the callbacks
 
-	res *SendResult // of the request
-	err error
+	res     *SendResult // of the request
+	err     error
+	outcome *outcome // made of res for the first receipt
+	ids     string   // of the members of send.stored, once a result needs them
 }
 
 // batchHeader is what the messages of a request have in common.
@@ -62,10 +66,14 @@ type batchHeader struct {
 
 // part says where the outcome of one message goes.
 type part struct {
-	callback SendCallback  // nil: a caller of Send waits
+	callback SendCallback // nil, as receipt: a caller of Send waits
+	receipt  ReceiptCallback
 	watcher  *watcher      // nil for a callback without a trace
 	selector QueueSelector // chooses again if the queue is gone
 }
+
+// async reports whether the message has a callback.
+func (to *part) async() bool { return to.callback != nil || to.receipt != nil }
 
 // watcher gets the outcome of a message as soon as its request ends, whatever callbacks are due before.
 type watcher struct {
@@ -85,7 +93,7 @@ func (to *part) traced(m *Message) {
 	to.watcher.trace = s
 }
 
-// batches recycles batches with their keys and parts.
+// batches recycles batches with their parts.
 var batches = sync.Pool{New: func() any { return &batch{} }}
 
 func newBatch(l *lane, h batchHeader, room int) *batch {
@@ -96,6 +104,7 @@ func newBatch(l *lane, h batchHeader, room int) *batch {
 	*b.items = (*b.items)[:0]
 	b.outlet = l.outlet.Load()
 	b.plan = l.plan
+	b.added = l.p.c.keys.added
 	b.readers.Store(1)
 	b.refs.Store(2)
 	b.charge(cap(*b.items))
@@ -109,7 +118,11 @@ func (b *batch) Ranges() [][]byte { return b.ranges[:] }
 func (b *batch) Release() {
 	if b.readers.Add(-1) == 0 {
 		buffers.Put(b.items)
-		b.items, b.ranges[0], b.send.body, b.send.props = nil, nil, nil, nil
+		if b.wire != nil {
+			buffers.Put(b.wire)
+		}
+		b.items, b.wire = nil, nil
+		b.ranges[0], b.send.body, b.send.batch.items = nil, nil, nil
 		b.unref()
 	}
 }
@@ -123,7 +136,17 @@ func (b *batch) charge(bytes int) {
 // dropItems frees the items at the end of the request, so that slow callbacks keep no bodies.
 func (b *batch) dropItems() {
 	b.charge(-cap(*b.items))
+	if b.wire != nil {
+		b.charge(-cap(*b.wire))
+	}
 	b.Release()
+}
+
+// wireRoom returns the buffer for the body of the first attempt.
+func (b *batch) wireRoom(n int) []byte {
+	b.wire = buffers.Get(n)
+	b.charge(cap(*b.wire))
+	return (*b.wire)[:0]
 }
 
 // discard recycles a batch without an outcome.
@@ -137,18 +160,16 @@ func (b *batch) unref() {
 		return
 	}
 	clear(b.parts)
-	*b = batch{keys: b.keys[:0], parts: b.parts[:0]}
+	*b = batch{parts: b.parts[:0], props: b.props[:0]}
 	batches.Put(b)
 }
 
-func (b *batch) size() int { return len(*b.items) }
-
-// keyBytes is the length of each unique key.
-func (b *batch) keyBytes() int { return len(b.lane.p.c.keys.blank) }
+// size returns the bytes of the items with all their properties. So many go to a broker that takes no compact batches.
+func (b *batch) size() int { return len(*b.items) + len(b.parts)*b.added }
 
 // grow makes room for n more bytes.
 func (b *batch) grow(n int) {
-	if need := b.size() + n; need > cap(*b.items) {
+	if need := len(*b.items) + n; need > cap(*b.items) {
 		larger := buffers.Get(need)
 		*larger = append((*larger)[:0], *b.items...)
 		b.charge(cap(*larger) - cap(*b.items))
@@ -157,15 +178,11 @@ func (b *batch) grow(n int) {
 	}
 }
 
-// add appends a message. props begin with a blank unique key, which add fills in.
-func (b *batch) add(flag int32, body []byte, props message.Properties, to part) {
-	b.grow(message.BatchItemBytes + len(body) + len(props))
-	items, _ := message.AppendBatchItem(*b.items, flag, body, props) // appendProperties has checked their length
-	*b.items = (*b.items)[:len(items)]                               // the same memory: no write barrier
-	keyEnd := len(items) - len(props) + len(message.PropUniqKey) + 1 + b.keyBytes()
-	end := b.lane.p.c.keys.nextTail(&b.run)
-	*(*keyTail)(items[keyEnd-len(end):]) = end
-	b.keys = append(b.keys, end)
+// add appends a message with its own properties.
+func (b *batch) add(flag int32, body []byte, own message.Properties, to part) {
+	b.grow(message.BatchItemBytes + len(body) + len(own))
+	items, _ := message.AppendBatchItem(*b.items, flag, body, own) // appendOwn has checked their length
+	*b.items = (*b.items)[:len(items)]                             // the same memory: no write barrier
 	b.parts = append(b.parts, to)
 }
 
@@ -180,9 +197,8 @@ func (b *batch) remove(w *watcher) bool {
 		at += message.RecordSize((*b.items)[at:]) // an item begins with its size too
 	}
 	size := message.RecordSize((*b.items)[at:])
-	b.outlet.queued.Add(-int64(size))
+	b.outlet.queued.Add(-int64(size + b.added))
 	*b.items = slices.Delete(*b.items, at, at+size)
-	b.keys = slices.Delete(b.keys, i, i+1)
 	b.parts = slices.Delete(b.parts, i, i+1)
 	return true
 }
@@ -192,21 +208,17 @@ func (b *batch) start() {
 	l := b.lane
 	b.msg.Topic = l.key.Topic
 	s := &b.send
-	*s = sending{
-		plan:     b.plan,
-		lane:     l,
-		msg:      &b.msg,
-		batch:    len(b.parts) > 1,
-		body:     *b.items,
-		sysFlag:  b.header.sysFlag,
-		attempts: b.header.attempts,
+	*s = sending{plan: b.plan, lane: l, msg: &b.msg, sysFlag: b.header.sysFlag, attempts: b.header.attempts}
+	keys := message.BatchKeys{First: l.p.c.keys.reserve(b.key[:0], b.began.at, len(b.parts)), NoWait: b.header.noWait}
+	s.batch.keys = keys
+	if len(b.parts) > 1 {
+		s.batch = batchItems{*b.items, len(b.parts), keys, b.header.sysFlag}
+	} else {
+		var own message.Properties
+		b.msg.Flag, s.body, own = message.FirstBatchItem(*b.items)
+		b.props = keys.AppendProperties(b.props[:0], 0, own)
+		s.props = b.props
 	}
-	if !s.batch {
-		b.msg.Flag, s.body, s.props = message.FirstBatchItem(*b.items)
-	} else if b.header.noWait {
-		s.props = message.AppendProperty(s.props, message.PropWait, "false")
-	}
-	b.ranges[0] = s.body
 	b.call.p, b.call.s, b.call.batch = l.p, s, b
 	b.call.start()
 }
@@ -224,9 +236,7 @@ func (b *batch) end(res *SendResult, err error) {
 			continue
 		}
 		w.err = err
-		if res != nil {
-			w.res = &b.results(i, 1)[0]
-		}
+		w.res = b.receipt(i).Result()
 		if w.trace != nil {
 			w.trace.untraced = b.send.untraced
 			p.trace.sent(p.opt.Group, w.trace, w.res)
@@ -246,41 +256,52 @@ func (b *batch) end(res *SendResult, err error) {
 // resultsAtOnce is the number of results that share an allocation. A caller that keeps one keeps them all.
 const resultsAtOnce = 64
 
+// receipt returns that of message i.
+func (b *batch) receipt(i int) Receipt {
+	if b.outcome == nil && b.res != nil {
+		o := &outcome{SendResult: *b.res, batches: b.send.stored}
+		o.keys.First = append(o.key[:0], b.send.batch.keys.First...)
+		b.outcome = o
+	}
+	return Receipt{b.outcome, i}
+}
+
 // callBack implements [ender].
 func (b *batch) callBack() {
-	if len(b.parts) == 1 && b.res != nil {
-		b.res.ID = b.lane.p.c.keys.join(b.keys)
-		b.parts[0].callback(b.res, b.err)
-		b.unref()
+	defer b.unref()
+	if done := b.parts[0].callback; len(b.parts) == 1 && done != nil && b.res != nil {
+		b.res.ID = string(b.send.batch.keys.First)
+		done(b.res, b.err)
 		return
 	}
 
-	var results []SendResult
-	for i, to := range b.parts {
-		var res *SendResult
-		if b.res != nil {
-			if len(results) == 0 {
-				results = b.results(i, min(resultsAtOnce, len(b.parts)-i))
+	var results []SendResult // from the message with index first on
+	first := 0
+	for i := range b.parts {
+		switch to := &b.parts[i]; {
+		case to.receipt != nil:
+			to.receipt(b.receipt(i), b.err)
+		case to.callback == nil:
+		case b.res == nil:
+			to.callback(nil, b.err)
+		default:
+			if i >= first+len(results) {
+				first, results = i, b.results(i, min(resultsAtOnce, len(b.parts)-i))
 			}
-			res, results = &results[0], results[1:]
-		}
-		if to.callback != nil {
-			to.callback(res, b.err)
+			to.callback(&results[i-first], b.err)
 		}
 	}
-	b.unref()
 }
 
-// results returns those of n messages from the one with index first. The result of the request has the first queue offset,
-// and the offset ids, all of one length, joined with commas.
+// results returns those of n messages from the one with index first.
 func (b *batch) results(first, n int) []SendResult {
-	keyBytes := b.keyBytes()
-	keys := b.lane.p.c.keys.join(b.keys[first:][:n])
-	ids := b.res.OffsetID
-	idBytes := strings.IndexByte(ids, ',')
-	if idBytes < 0 {
-		idBytes = len(ids)
+	if b.send.stored != nil && b.ids == "" {
+		b.ids = memberIDs(b.send.stored)
 	}
+	ids := cmp.Or(b.ids, b.res.OffsetID)
+	var room [resultsAtOnce * maxKeyBytes]byte
+	keys := string(appendKeys(room[:0], b.send.batch.keys, first, n, ""))
+	keyBytes := len(keys) / n
 
 	results := make([]SendResult, n)
 	for i := range results {
@@ -288,8 +309,7 @@ func (b *batch) results(first, n int) []SendResult {
 		r := &results[i]
 		r.Status, r.Queue, r.Region = b.res.Status, b.res.Queue, b.res.Region
 		r.ID = keys[i*keyBytes:][:keyBytes]
-		at := min((first+i)*(idBytes+1), len(ids))
-		r.OffsetID = ids[at:min(at+idBytes, len(ids))]
+		r.OffsetID = idAt(ids, first+i)
 		r.QueueOffset = b.res.QueueOffset + int64(first+i)
 	}
 	return results

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"net/netip"
 	"reflect"
 	"slices"
 	"strings"
@@ -162,7 +161,6 @@ func TestAutoBatchParts(t *testing.T) {
 
 // Proves that a message counts as bare exactly if it has no properties of its own, whichever field is set.
 func TestBareMessages(t *testing.T) {
-	keys := newUniqueIDs(netip.IPv6Loopback())
 	for _, field := range reflect.VisibleFields(reflect.TypeFor[Message]()) {
 		var m Message
 		for _, value := range []any{"x", []byte("x"), []string{"x"}, int32(1), 1, true, time.Now(), map[string]string{"x": "x"}} {
@@ -171,9 +169,9 @@ func TestBareMessages(t *testing.T) {
 			}
 		}
 		require.NotZero(t, m, field.Name)
-		props, err := m.appendProperties(nil, keys.blank)
+		props, err := m.appendOwn(nil, 0)
 		require.NoError(t, err)
-		require.Equal(t, bytes.Equal(props, keys.bare), m.bare(), field.Name)
+		require.Equal(t, len(props) == 0, m.bare(), field.Name)
 	}
 }
 

@@ -15,11 +15,17 @@ type ender interface {
 
 // failure is a send that has ended without a request.
 type failure struct {
-	done SendCallback
-	err  error
+	to  part
+	err error
 }
 
-func (f failure) callBack() { f.done(nil, f.err) }
+func (f failure) callBack() {
+	if f.to.receipt != nil {
+		f.to.receipt(Receipt{}, f.err)
+	} else {
+		f.to.callback(nil, f.err)
+	}
+}
 
 // callLater queues the callbacks of a request, which has so many.
 func (p *Producer) callLater(request ender, sends int) {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"rmq/internal/wire/codec"
+	"rmq/internal/base/compress"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -70,20 +70,20 @@ func (p *Producer) sendTogether(ctx context.Context, m *Message, opts []SendOpti
 // gather copies m into a batch of its lane, which it returns. The outcome goes to the callback, or else to the watcher.
 func (p *Producer) gather(ctx context.Context, m *Message, plan sendPlan, to part) (*lane, error) {
 	if m.bare() && len(m.Body) > 0 && len(m.Body) <= p.opt.MaxMessageBytes {
-		return p.gatherChecked(ctx, m, p.c.keys.bare, plan, to)
+		return p.gatherChecked(ctx, m, nil, plan, to)
 	}
 	if err := m.checkContent(p.opt.MaxMessageBytes); err != nil {
 		return nil, err
 	}
 	var room [256]byte
-	props, err := m.appendProperties(room[:0], p.c.keys.blank)
+	props, err := m.appendOwn(room[:0], p.c.keys.added)
 	if err != nil {
 		return nil, err
 	}
 	return p.gatherChecked(ctx, m, props, plan, to)
 }
 
-// gatherChecked is gather for a message with legal content and these properties.
+// gatherChecked is gather for a message with legal content and these properties of its own.
 func (p *Producer) gatherChecked(ctx context.Context, m *Message, props []byte, plan sendPlan, to part) (l *lane, err error) {
 	v := p.cachedView(m.Topic)
 	if v == nil {
@@ -104,9 +104,9 @@ func (p *Producer) gatherChecked(ctx context.Context, m *Message, props []byte, 
 		if ctx.Err() != nil || p.opt.AutoBatch && m.batchable() {
 			return nil, err
 		}
-		return nil, p.failLater(ctx, v, to.callback, err)
+		return nil, p.failLater(ctx, v, to, err)
 	}
-	if to.callback != nil {
+	if to.async() {
 		if l, err = p.enter(ctx, l); err != nil {
 			return nil, err
 		}
@@ -118,14 +118,14 @@ func (p *Producer) gatherChecked(ctx context.Context, m *Message, props []byte, 
 	to.selector = plan.selector
 	h := batchHeader{sysFlag: sysFlag, noWait: m.NoWait, attempts: plan.attempts, alone: !l.batches || !m.batchable()}
 	h.alone = h.alone || waited > p.opt.Timeout/4 // its deadline would be that of all
-	if err = l.add(h, m.Flag, body, props, to, waited); err != nil && to.callback != nil {
+	if err = l.add(h, m.Flag, body, props, to, waited); err != nil && to.async() {
 		p.leave(1)
 	}
 	return l, err
 }
 
 // failLater gives the error of a send that has no queue to its callback.
-func (p *Producer) failLater(ctx context.Context, v *view, done SendCallback, cause error) error {
+func (p *Producer) failLater(ctx context.Context, v *view, to part, cause error) error {
 	if _, err := p.enter(ctx, v.anyLane()); err != nil {
 		return err
 	}
@@ -134,7 +134,7 @@ func (p *Producer) failLater(ctx context.Context, v *view, done SendCallback, ca
 		return err
 	}
 	defer p.live.Done()
-	p.callLater(failure{done, cause}, 1)
+	p.callLater(failure{to, cause}, 1)
 	return nil
 }
 
@@ -144,7 +144,7 @@ const maxWrapBytes = 32 << 10
 // wrap appends body in the format of a compression, as cheaply as possible. A batch has one flag for all its bodies.
 func wrap(dst, body []byte, c protocol.Compression) ([]byte, error) {
 	if c != protocol.CompressionZlib {
-		return codec.Compress(dst, body, c)
+		return compress.Pack(dst, body, c)
 	}
 	// One final stored block (RFC 1950 and 1951). A zlib writer would take longer than all the rest of the send.
 	dst = append(dst, 0x78, 0x01, 0x01)

@@ -102,7 +102,7 @@ func (l *lane) batchBytes() int {
 	if l.chosen() {
 		share *= 2
 	}
-	return min(int(min(o.limit.Load(), share)), l.p.opt.MaxMessageBytes)
+	return min(int(min(o.limit.Load(), o.advised.Load(), share)), l.p.opt.MaxMessageBytes)
 }
 
 // outgrown reports whether b must be divided because batchBytes has shrunk. In the lane of a chosen queue a small rest would take
@@ -117,11 +117,12 @@ func (l *lane) outgrown(b *batch) bool {
 
 // add queues a message, of whose timeout the time waited has passed.
 func (l *lane) add(h batchHeader, flag int32, body, props []byte, to part, waited time.Duration) error {
+	propBytes := len(props) + l.p.c.keys.added
 	l.mu.Lock()
 	if n := len(l.waiting); n > 0 && h.sysFlag == 0 && l.waiting[n-1].header.sysFlag != 0 && l.inOrder() {
-		h, body = l.disguise(h, body, len(props))
+		h, body = l.disguise(h, body, propBytes)
 	}
-	size := message.BatchItemBytes + len(body) + len(props)
+	size := message.BatchItemBytes + len(body) + propBytes
 	b, err := l.batchFor(h, size)
 	if err != nil {
 		l.mu.Unlock()
@@ -132,13 +133,13 @@ func (l *lane) add(h batchHeader, flag int32, body, props []byte, to part, waite
 	if waited > 0 && time.Until(b.call.deadline) > l.p.opt.Timeout-waited {
 		b.call.deadline = time.Now().Add(l.p.opt.Timeout - waited)
 	}
-	if to.callback != nil {
+	if to.async() {
 		l.accepted++
 		b.accepted++
 		b.outlet.sends.Add(1)
 	}
 
-	if !h.alone && l.underWay == 0 && !l.starting && (to.callback != nil || b.outlet.far.Load()) {
+	if !h.alone && l.underWay == 0 && !l.starting && (to.async() || b.outlet.far.Load()) {
 		// More sends tend to follow at once. They would have to wait if this one left now.
 		l.starting = l.p.group.TryGo("start", l.startSoon)
 	}
@@ -297,7 +298,7 @@ func (l *lane) next() *batch {
 	l.underWay++
 	l.p.requests.Add(1)
 	l.due = false
-	b.blocks = l.chosen() && slices.ContainsFunc(b.parts, func(to part) bool { return to.callback != nil })
+	b.blocks = l.chosen() && slices.ContainsFunc(b.parts, func(to part) bool { return to.async() })
 	l.blocked = b.blocks
 	l.began = time.Now()
 	if o := l.outlet.Load(); l.p.throttled(o, l.began) {

@@ -17,6 +17,8 @@ const (
 	// farRoundTrip is the response time from which a broker counts as far away. Waiting for its response then costs more than a
 	// further request does.
 	farRoundTrip = 500 * time.Microsecond
+	// distantRoundTrip is a response time that no load explains at a broker nearby.
+	distantRoundTrip = 10 * farRoundTrip
 	// farDepth is the number of requests that a lane spreads over one response time of a far broker.
 	farDepth = 8
 	// slowRate is the bytes a second that a link of unknown speed is expected to move.
@@ -41,6 +43,7 @@ type outlet struct {
 	stalled atomic.Bool  // messages are queued, and the broker has stored none for long
 	most    atomic.Int64 // of sends, from which SendAsync waits; a drain lowers it
 	limit   atomic.Int64 // bytes of a batch that the broker takes
+	advised atomic.Int64 // those that it has last asked for, because a low-rate producer waits behind them
 
 	// Copies of the figures below, for each message.
 	room atomic.Int64 // window.bytes, within the allowance
@@ -76,6 +79,7 @@ func (p *Producer) newOutlet(key outletKey) *outlet {
 	o.room.Store(int64(first))
 	o.most.Store(math.MaxInt64)
 	o.limit.Store(maxBatchBytes)
+	o.advised.Store(maxBatchBytes)
 	return o
 }
 
@@ -110,11 +114,23 @@ func (o *outlet) observe(b *batch, stored bool) {
 		o.transfer = time.Time{}
 		o.took.Store(int64(took))
 		o.far.Store(o.window.roundTrip >= o.farFrom)
+		o.advise(b)
 	} else if took > 3*o.window.delay {
 		o.window.bytes = minWindow
 	}
 	if limited || !o.undecided() {
 		o.setRoom()
+	}
+}
+
+// advise follows the wish in the response to b, unless small batches would leave the link to a far broker idle. The caller holds mu.
+func (o *outlet) advise(b *batch) {
+	switch wish := int64(b.send.wish); {
+	case len(b.parts) == 1:
+	case wish <= 0 || o.window.roundTrip >= distantRoundTrip:
+		o.advised.Store(maxBatchBytes)
+	default:
+		o.advised.Store(min(max(wish, pipelineBytes), maxBatchBytes))
 	}
 }
 

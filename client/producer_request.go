@@ -19,17 +19,27 @@ func (p *Producer) header(s *sending, q MessageQueue) *codec.SendHeader {
 		BornMillis:            time.Now().UnixMilli(),
 		Flag:                  s.msg.Flag,
 		Properties:            s.props,
-		Batch:                 s.batch,
+		Batch:                 s.batch.count > 0,
 	}
 }
 
-// request returns the command that sends s to q.
-func (p *Producer) request(s *sending, q MessageQueue) *codec.Command {
+// request returns the command that sends s to q, whose broker is at addr.
+func (p *Producer) request(s *sending, q MessageQueue, addr string) *codec.Command {
+	p.encode(s, addr, newRoom)
 	req := p.c.sendRequest(p.header(s, q), s.body)
-	if s.reply {
-		req.Code = int32(codec.RequestSendReplyMessageV2)
-	}
+	req.Code = int32(s.code())
 	return req
+}
+
+// code returns that of the current attempt.
+func (s *sending) code() codec.RequestCode {
+	switch {
+	case s.reply:
+		return codec.RequestSendReplyMessageV2
+	case s.compact:
+		return codec.RequestSendCompact
+	}
+	return sendCode(s.batch.count > 0)
 }
 
 func sendCode(batch bool) codec.RequestCode {

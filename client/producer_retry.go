@@ -48,7 +48,7 @@ func (p *Producer) retry(ctx context.Context, s *sending, res *SendResult, err e
 // misrouted reports whether an attempt has stored nothing, and may have failed because of an outdated route. A broker that is
 // merely down keeps its keys.
 func (s *sending) misrouted(err error) bool {
-	if s.route == nil || isUnknown(err) {
+	if s.route == nil || isUnknown(err) || errors.Is(err, errNotCompact) {
 		return false
 	}
 	_, answered := CodeOf(err)

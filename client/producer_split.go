@@ -28,9 +28,8 @@ func (b *batch) divide(pieceOf func(i int, item []byte) int) (pieces []*batch) {
 		piece := pieces[k]
 		piece.grow(len(item))
 		*piece.items = append(*piece.items, item...)
-		piece.keys = append(piece.keys, b.keys[i])
 		piece.parts = append(piece.parts, to)
-		if to.callback != nil {
+		if to.async() {
 			last = max(last, k)
 		}
 	}
@@ -45,9 +44,9 @@ func (b *batch) chop(limit int) []*batch {
 	piece := 0
 	size := 0
 	return b.divide(func(i int, item []byte) int {
-		if size += len(item); size > limit && i > 0 {
+		if size += len(item) + b.added; size > limit && i > 0 {
 			piece++
-			size = len(item)
+			size = len(item) + b.added
 		}
 		return piece
 	})

@@ -192,6 +192,9 @@ func (c *Client) sendPull(
 	if r.carrySub {
 		flags |= codec.PullSubscription
 	}
+	if r.tap != nil {
+		flags |= codec.PullWholeBatches
+	}
 	if r.hasOffset && id == protocol.MasterID {
 		flags |= codec.PullCommitOffset
 	}
@@ -281,7 +284,7 @@ func parsePull(resp *codec.Command, r *pullRequest) (*PullResult, error) {
 	var err error
 	if r.tap != nil {
 		res.pulled = new(pulled)
-		*res.pulled, res.found, next, err = verifyPulled(resp.Body, r.queue, r.sub)
+		*res.pulled, res.found, next, err = verifyPulled(resp.Body, r.queue, r.offset, r.sub)
 	} else {
 		res.Messages, err = DecodeMessages(resp.Body, r.queue.BrokerName)
 		if res.found = len(res.Messages); res.found > 0 {

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"rmq/internal/base/compress"
 	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -269,7 +270,7 @@ func TestDecodeMessages(t *testing.T) {
 		}
 		if how != 0 {
 			m.SysFlag = message.SysFlag(codec.CompressedFlag(how, 0))
-			m.Body, err = codec.Compress(nil, sent.Body, how)
+			m.Body, err = compress.Pack(nil, sent.Body, how)
 			require.NoError(t, err)
 		}
 		start := len(log)

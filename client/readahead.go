@@ -21,7 +21,7 @@ type pulled struct {
 	memory int
 }
 
-// pulledRecord is a record in the body of a response.
+// pulledRecord is a record in the body of a response, or a member of an inner batch there.
 type pulledRecord struct {
 	offset   int64 // in its queue
 	at, size int32
@@ -29,15 +29,24 @@ type pulledRecord struct {
 }
 
 // verifyPulled returns the records of body that sub wants, the number of sound ones, and the queue offset after those.
-// With an error they end before the bad record.
-func verifyPulled(body []byte, q MessageQueue, sub *subscription) (p pulled, sound int, next int64, err error) {
+// With an error they end before the bad record. An inner batch may begin before the offset from.
+func verifyPulled(body []byte, q MessageQueue, from int64, sub *subscription) (p pulled, sound int, next int64, err error) {
 	p = pulled{queue: q, body: body}
 	// The first record gives an estimate of their number.
 	p.records = make([]pulledRecord, 0, len(body)/max(message.RecordSize(body), message.MinRecordBytes)+1)
 	var r message.Record
 	var siblings message.Siblings
 	for at := 0; at < len(body); {
-		if err = parseVerified(body[at:], &r); err != nil {
+		err = parseVerified(body[at:], &r)
+		if err == nil && r.SysFlag.InnerBatch() {
+			if err = p.addMembers(&r, at, from, sub); err == nil {
+				next = r.Next()
+				sound += int(next - max(r.QueueOffset, min(from, next)))
+				at += int(r.Size)
+				continue
+			}
+		}
+		if err != nil {
 			err = fmt.Errorf("message %d of the response: %w", sound, err)
 			break
 		}
@@ -62,7 +71,7 @@ func verifyPulled(body []byte, q MessageQueue, sub *subscription) (p pulled, sou
 		}
 	}
 	if len(p.records) > 0 {
-		p.memory = len(body) + len(p.records)*messageBytes
+		p.memory += len(body) + len(p.records)*messageBytes
 	}
 	return p, sound, next, err
 }
@@ -77,7 +86,8 @@ func (p *pulled) unpack(room int, next int64) int64 {
 	p.unpacked = make([]*MessageExt, 0, len(all))
 	queue := p.queue
 	var r message.Record
-	for i, place := range p.records {
+	for i := 0; i < len(p.records); {
+		place := p.records[i]
 		if i > 0 && p.memory > room {
 			p.records = p.records[:i]
 			return place.offset
@@ -86,10 +96,18 @@ func (p *pulled) unpack(room int, next int64) int64 {
 		_ = message.ParseRecord(b, &r) // verifyPulled has parsed it before
 		m := &all[i]
 		m.fill(b, &r, &queue)
-		if m.SysFlag.Has(message.FlagCompressed) && m.BodyErr == nil {
+		n := 1
+		if r.SysFlag.InnerBatch() {
+			var bodyBytes int
+			n, bodyBytes = fillMembers(all[i:], p.records[i:], &r)
+			p.memory += bodyBytes
+		} else if m.SysFlag.Has(message.FlagCompressed) && m.BodyErr == nil {
 			p.memory += cap(m.Body)
 		}
-		p.unpacked = append(p.unpacked, m)
+		for range n {
+			p.unpacked = append(p.unpacked, &all[i])
+			i++
+		}
 	}
 	return next
 }
@@ -103,7 +121,8 @@ func (p *pulled) appendMessages(dst []*MessageExt) []*MessageExt {
 	all := make([]MessageExt, len(p.records))
 	queue := p.queue
 	var r message.Record
-	for i, place := range p.records {
+	for i := 0; i < len(p.records); i++ {
+		place := p.records[i]
 		b := p.body[place.at:][:place.size]
 		m := &all[i]
 		if place.sibling && i > 0 {
@@ -115,8 +134,14 @@ func (p *pulled) appendMessages(dst []*MessageExt) []*MessageExt {
 		} else {
 			_ = message.ParseRecord(b, &r) // verifyPulled has parsed it before
 			m.fill(b, &r, &queue)
+			if r.SysFlag.InnerBatch() {
+				n, _ := fillMembers(all[i:], p.records[i:], &r)
+				i += n - 1
+			}
 		}
-		dst = append(dst, m)
+	}
+	for i := range all {
+		dst = append(dst, &all[i])
 	}
 	return dst
 }

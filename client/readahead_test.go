@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
-	"rmq/internal/wire/codec"
+	"rmq/internal/base/compress"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -30,7 +30,7 @@ func drawResponse(t *rapid.T, next *int64) (body []byte) {
 		var err error
 		if rapid.IntRange(0, rare).Draw(t, "compressed") == rare {
 			m.SysFlag = message.FlagCompressed
-			m.Body, err = codec.Compress(nil, m.Body, protocol.CompressionZlib)
+			m.Body, err = compress.Pack(nil, m.Body, protocol.CompressionZlib)
 			require.NoError(t, err)
 		}
 		at := len(body)
@@ -56,7 +56,7 @@ func TestReadAheadMatchesDecoding(t *testing.T) {
 			"pull": func(t *rapid.T) {
 				body := drawResponse(t, &offset)
 				all, wantErr := DecodeMessages(body, theQueue.BrokerName)
-				p, sound, next, err := verifyPulled(body, theQueue, sub)
+				p, sound, next, err := verifyPulled(body, theQueue, 0, sub)
 				require.Equal(t, wantErr, err)
 				require.Len(t, all, sound)
 				if sound > 0 {

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"rmq/message"
 )
 
 // uniqueIDs makes the unique keys of messages: address (4 bytes, or 16), process id (2), a random
@@ -20,8 +22,7 @@ import (
 // Safe for concurrent use; unique per process as long as no more than 65536 are made in a millisecond.
 type uniqueIDs struct {
 	fixed   []byte // address, process id and random number, in hexadecimal
-	blank   string // as long as a key
-	bare    []byte // the properties of a message that sets none, with blank as its key
+	added   int    // bytes of the properties that a batch leaves to message.BatchKeys, for each message
 	counter atomic.Uint32
 	month   atomic.Pointer[monthSpan]
 	mu      sync.Mutex // serializes changes of month
@@ -37,67 +38,36 @@ func newUniqueIDs(ip netip.Addr) *uniqueIDs {
 	_, _ = rand.Read(r[:]) // never fails: it ends the process instead
 	raw = append(raw, r[:]...)
 	fixed := strings.ToUpper(hex.EncodeToString(raw))
-	u := &uniqueIDs{fixed: []byte(fixed), blank: fixed + "000000000000"}
-	u.bare, _ = new(Message).appendProperties(nil, u.blank) // they are far below the limit
-	return u
+	blank := message.BatchKeys{First: []byte(fixed + strings.Repeat("0", keyTailDigits)), NoWait: true}
+	return &uniqueIDs{fixed: []byte(fixed), added: len(blank.AppendProperties(nil, 0, nil))}
 }
 
 // next returns a new unique key for a message made at now.
 func (u *uniqueIDs) next(now time.Time) string {
-	run := u.reserve(now, 1)
-	return u.join([]keyTail{u.nextTail(&run)})
+	var room [maxKeyBytes]byte
+	return string(u.reserve(room[:0], now, 1))
 }
 
-// keyTail is the part in which the keys of a process differ: time and counter.
-type keyTail [12]byte
+// maxKeyBytes is the length of a key with an IPv6 address.
+const maxKeyBytes = 56
 
-// join returns the keys with these tails, back to back.
-func (u *uniqueIDs) join(tails []keyTail) string {
-	var keys strings.Builder
-	keys.Grow(len(tails) * len(u.blank))
-	for i := range tails {
-		keys.Write(u.fixed)
-		keys.Write(tails[i][:])
-	}
-	return keys.String()
-}
-
-// keyRun is keys with one time and consecutive counters, so that the messages of a batch need not each read the clock.
-type keyRun struct {
-	millis     [8]byte // in hexadecimal
-	next       uint16
-	left, size int
-}
-
-// maxKeyRun bounds a run. Runs grow with their batch, since unused counters are lost.
-const maxKeyRun = 64
-
-func (u *uniqueIDs) reserve(now time.Time, n int) keyRun {
+// reserve appends the first of n keys with one time and consecutive counters, as [message.BatchKeys] derives them.
+func (u *uniqueIDs) reserve(dst []byte, now time.Time, n int) []byte {
 	m := u.month.Load()
 	if m == nil || !now.Before(m.end) || now.Before(m.start) {
 		m = u.turn(now)
 	}
-	run := keyRun{next: uint16(u.counter.Add(uint32(n)) - uint32(n) + 1), left: n, size: n}
-	millis := uint32(now.Sub(m.start).Milliseconds())
-	for i := range run.millis {
-		run.millis[i] = upperHex[millis>>(28-4*i)&15]
+	counter := uint16(u.counter.Add(uint32(n)) - uint32(n) + 1)
+	tail := uint64(uint32(now.Sub(m.start).Milliseconds()))<<16 | uint64(counter)
+	dst = append(dst, u.fixed...)
+	for shift := 4 * (keyTailDigits - 1); shift >= 0; shift -= 4 {
+		dst = append(dst, upperHex[tail>>shift&15])
 	}
-	return run
+	return dst
 }
 
-// nextTail returns the tail of the next key of run, and begins a new run if that one is used up.
-func (u *uniqueIDs) nextTail(run *keyRun) (tail keyTail) {
-	if run.left == 0 {
-		*run = u.reserve(time.Now(), min(2*run.size+1, maxKeyRun))
-	}
-	n := run.next
-	run.next++
-	run.left--
-	*(*[8]byte)(tail[:]) = run.millis
-	binary.BigEndian.PutUint32(tail[8:], uint32(upperHex[n>>12])<<24|uint32(upperHex[n>>8&15])<<16|
-		uint32(upperHex[n>>4&15])<<8|uint32(upperHex[n&15]))
-	return tail
-}
+// keyTailDigits have the time and the counter.
+const keyTailDigits = 12
 
 const upperHex = "0123456789ABCDEF"
 

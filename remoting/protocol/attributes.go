@@ -7,6 +7,7 @@ import (
 // Attributes of topics (TopicAttributes).
 const (
 	AttrMessageType    = "message.type"
+	AttrQueueType      = "queue.type"
 	AttrLiteExpiration = "lite.topic.expiration" // minutes without a message after which a lite topic is deleted
 )
 
@@ -14,6 +15,12 @@ const (
 const (
 	TypeLite     = "LITE"
 	TypePriority = "PRIORITY"
+)
+
+// Values of [AttrQueueType].
+const (
+	SimpleQueue = "SimpleCQ" // a record for each message
+	BatchQueue  = "BatchCQ"  // a record for many messages of a batch
 )
 
 // MessageType returns the attribute message.type, "" if the topic has none.

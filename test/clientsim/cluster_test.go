@@ -60,6 +60,7 @@ func newCluster(rng *rand.Rand, log *slog.Logger) *cluster {
 
 		// With a ratio of 0 every topic counts as old, so brokers do not start a new group at offset 0.
 		"accessMessageInMemoryMaxRatio": pick(rng, "0", "0", "40"),
+		"defaultTopicQueueType":         pick(rng, "SimpleCQ", "BatchCQ"),
 	}
 	for range pick(rng, 2, 2, 3) {
 		c.addBroker(modes.None)

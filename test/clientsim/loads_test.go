@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"rmq/client"
-	"rmq/internal/wire/codec"
+	"rmq/internal/base/compress"
 	"rmq/message"
 	"rmq/remoting/protocol"
 )
@@ -110,7 +110,7 @@ func pourBacklog(t *trial, tp *topic) (bodyBytes int) {
 	case n < 4:
 		t.pour(tp, pick(t.rng, 0, 40), text[:10], 0) // misleads a client that estimates sizes
 		bodyBytes = pick(t.rng, 100_000, 200_000, 500_000)
-		packed, err := codec.Compress(nil, text[:bodyBytes], protocol.CompressionZlib)
+		packed, err := compress.Pack(nil, text[:bodyBytes], protocol.CompressionZlib)
 		must(err)
 		t.pour(tp, 4*budgetBytes/bodyBytes, packed, message.FlagCompressed|message.SysFlag(protocol.CompressionZlib))
 	case n < 5:

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"rmq/internal/base/compress"
 	"rmq/internal/wire/codec"
 	v2 "rmq/internal/wire/v2"
 	"rmq/message"
@@ -41,7 +42,7 @@ func bodyOf(m *message.Record, limit int) ([]byte, v2.Encoding) {
 		return m.Body, v2.Encoding_IDENTITY
 	}
 	c, _ := codec.CompressionOf(int32(m.SysFlag)) // Decompress rejects an unknown one
-	plain, err := codec.Decompress(nil, m.Body, c, limit)
+	plain, err := compress.Unpack(nil, m.Body, c, limit)
 	if err != nil {
 		return m.Body, v2.Encoding_GZIP
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"rmq/internal/base/compress"
 	"rmq/remoting/protocol"
 )
 
@@ -239,10 +240,10 @@ func TestRegistration(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, b.TopicConfigSerializeWrapper.TopicQueueMappingInfoMap)
 
-	raw, err := Decompress(nil, packed, protocol.CompressionZlib, 1<<20)
+	raw, err := compress.Unpack(nil, packed, protocol.CompressionZlib, 1<<20)
 	require.NoError(t, err)
 	for n := range len(raw) {
-		cut, err := Compress(nil, raw[:n], protocol.CompressionZlib)
+		cut, err := compress.Pack(nil, raw[:n], protocol.CompressionZlib)
 		require.NoError(t, err)
 		_, err = DecodeRegisterBroker(cut, Version, true)
 		var be *BodyError
@@ -253,7 +254,7 @@ func TestRegistration(t *testing.T) {
 	for line, says := range map[string]string{"T 1 2 6": "not a topic line", " 1 2 6 S": "not a topic line", "T x 2 6 SINGLE_TAG": `"x" is not a number`} {
 		raw := appendBlock(nil, []byte("{}"))
 		raw = appendBlock(binary.BigEndian.AppendUint32(raw, 1), []byte(line))
-		bad, err := Compress(nil, raw, protocol.CompressionZlib)
+		bad, err := compress.Pack(nil, raw, protocol.CompressionZlib)
 		require.NoError(t, err)
 		_, err = DecodeRegisterBroker(bad, Version, true)
 		require.ErrorContains(t, err, says)

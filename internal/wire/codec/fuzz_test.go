@@ -6,6 +6,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"rmq/internal/base/compress"
 	"rmq/remoting/protocol"
 )
 
@@ -156,7 +157,7 @@ func FuzzDecodeBody(f *testing.F) {
 func FuzzDecodeRegisterBroker(f *testing.F) {
 	for _, client := range clients {
 		c := command(f, samples(f, client), "REGISTER_BROKER compressed/JSON")
-		raw, err := Decompress(nil, c.Body, protocol.CompressionZlib, 1<<20)
+		raw, err := compress.Unpack(nil, c.Body, protocol.CompressionZlib, 1<<20)
 		if err != nil {
 			f.Fatal(err)
 		}

@@ -7,6 +7,8 @@ const (
 	PullCommitOffset = 1 << iota // CommitOffset is to be stored
 	PullSuspend                  // the broker may hold the request until there is something
 	PullSubscription             // the request has a Subscription
+
+	PullWholeBatches = 1 << 16 // of rmq: the client splits inner batches itself
 )
 
 // PullHeader is the header of a pull (PullMessageRequestHeader). Texts alias the command.

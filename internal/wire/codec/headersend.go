@@ -174,14 +174,14 @@ func optional32(b []byte) (int32, bool) {
 	return parse32(b)
 }
 
-// AppendSendRequest appends a send of bodyBytes, which the caller writes after it. Codes 310, 320 and 325
-// get the letters, the others the long names. It does not allocate when dst has room.
+// AppendSendRequest appends a send of bodyBytes, which the caller writes after it. Codes 310, 320, 325 and
+// 930009 get the letters, the others the long names. It does not allocate when dst has room.
 func AppendSendRequest(
 	dst []byte, code RequestCode, opaque, flag int32, s protocol.Serialize, h *SendHeader, bodyBytes int,
 ) []byte {
 	e := encoder{dst: dst, ser: s}
 	e.begin(int32(code), opaque, flag, "")
-	letters := code == RequestSendMessageV2 || code == RequestSendBatchMessage || code == RequestSendReplyMessageV2
+	letters := code == RequestSendMessageV2 || code == RequestSendBatchMessage || code == RequestSendCompact || code == RequestSendReplyMessageV2
 	for i := range sendWritten {
 		f := &sendFields[i]
 		key := f.name
@@ -218,6 +218,11 @@ type SendResponse struct {
 	Region        []byte // "" is DefaultRegion
 	TraceOff      bool
 
+	// For batches of the Go client. Apache has no such fields.
+	Compact    bool   // the broker takes [RequestSendCompact]
+	Members    []byte // if MsgID has the ids of inner batches: the number of messages in each, joined with ','
+	BatchBytes int32  // the size that batches should keep to for now; 0: any
+
 	// Of a SERVICE_NOT_AVAILABLE by a broker that does not lead its group: where clients reach the leader,
 	// host:port, and its epoch or term.
 	Leader     []byte
@@ -244,6 +249,13 @@ func AppendSendResponse(
 		e.optional("transactionId", h.TransactionID)
 		e.optional("batchUniqId", h.BatchUniqID)
 		e.optional("recallHandle", h.RecallHandle)
+		e.optional("members", h.Members)
+		if h.Compact {
+			e.bool("compact", true)
+		}
+		if h.BatchBytes > 0 {
+			e.int("batchBytes", int64(h.BatchBytes))
+		}
 	}
 	if code == protocol.ResponseServiceNotAvailable && len(h.Leader) > 0 {
 		e.bytes(ExtLeaderAddr, h.Leader)
@@ -291,6 +303,13 @@ func ParseSendResponse(c *Command, h *SendResponse) error {
 			h.BatchUniqID = v
 		case "recallHandle":
 			h.RecallHandle = v
+		case "members":
+			h.Members = v
+		case "compact":
+			h.Compact = parseBool(v)
+		case "batchBytes":
+			h.BatchBytes, ok = parse32(v)
+			want = "number of 32 bits"
 		case "MSG_REGION":
 			h.Region = v
 		case "TRACE_ON":
@@ -318,3 +337,9 @@ func ParseSendResponse(c *Command, h *SendResponse) error {
 	}
 	return nil
 }
+
+// MaxCompactBytes bounds the items of a [RequestSendCompact], and so the memory that one decompresses to.
+//
+// Its body has items without UNIQ_KEY and WAIT, which its header has once (message.BatchKeys). With the system flag for compression
+// the body has frames of such items instead (message.AppendFrames).
+const MaxCompactBytes = 512 << 10

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"rmq/internal/base/binenc"
+	"rmq/internal/base/compress"
 	"rmq/remoting/protocol"
 )
 
@@ -41,7 +42,7 @@ func EncodeRegisterBroker(b *RegisterBrokerBody, compressed bool) ([]byte, error
 	for _, name := range slices.Sorted(maps.Keys(w.TopicQueueMappingInfoMap)) {
 		raw = appendBlock(raw, EncodeBody(w.TopicQueueMappingInfoMap[name]))
 	}
-	return Compress(nil, raw, protocol.CompressionZlib)
+	return compress.Pack(nil, raw, protocol.CompressionZlib)
 }
 
 func appendBlock(dst, b []byte) []byte {
@@ -92,7 +93,7 @@ func DecodeRegisterBroker(body []byte, version int32, compressed bool) (*Registe
 	case len(body) == 0:
 		return b, nil
 	case compressed:
-		raw, err := Decompress(nil, body, protocol.CompressionZlib, maxRegisterBytes)
+		raw, err := compress.Unpack(nil, body, protocol.CompressionZlib, maxRegisterBytes)
 		if err != nil {
 			return nil, &BodyError{"$", err.Error(), ErrMalformed}
 		}

@@ -196,6 +196,7 @@ const (
 	RequestGetHistory      RequestCode = 930006 // GET_HISTORY
 	RequestTimeSends       RequestCode = 930007 // TIME_SENDS
 	RequestGetSendEvents   RequestCode = 930008 // GET_SEND_EVENTS
+	RequestSendCompact     RequestCode = 930009 // SEND_COMPACT_BATCH
 	RequestDeleteTopicList RequestCode = 930010 // DELETE_TOPIC_LIST
 	RequestGetMessageState RequestCode = 930020 // GET_MESSAGE_STATE
 	RequestForwardFor      RequestCode = 930030 // FORWARD_FOR
@@ -352,6 +353,7 @@ var requestCodeNames = map[RequestCode]string{
 	RequestGetHistory:                           "GET_HISTORY",
 	RequestTimeSends:                            "TIME_SENDS",
 	RequestGetSendEvents:                        "GET_SEND_EVENTS",
+	RequestSendCompact:                          "SEND_COMPACT_BATCH",
 	RequestGetMessageState:                      "GET_MESSAGE_STATE",
 	RequestForwardFor:                           "FORWARD_FOR",
 	RequestGetQuotaUsage:                        "GET_QUOTA_USAGE",

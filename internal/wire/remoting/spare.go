@@ -52,6 +52,7 @@ func (s *spare) serves(req *codec.Command, now int64) bool {
 	case codec.RequestSendMessage,
 		codec.RequestSendMessageV2,
 		codec.RequestSendBatchMessage,
+		codec.RequestSendCompact,
 		codec.RequestPullMessage,
 		codec.RequestLitePullMessage,
 		codec.RequestPopMessage,

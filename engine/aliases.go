@@ -303,7 +303,7 @@ type Replica = repair.Replica
 //		QueueOffset int64 // of the (first) record in its consume queue
 //		StoreTime   int64 // milliseconds
 //		Size        int32 // bytes in the log
-//		Count       int32 // records; above one for a message batch
+//		Count       int32 // messages; above one for a message batch
 //	}
 type Result = commitlog.Result
 

@@ -40,6 +40,11 @@ type dispatcher struct {
 	turn     sync.Mutex    // held while records are dispatched
 	again    func()        // makes run reload the dispatched position; under turn
 	replay   *queue.Replay // places records while a recovery reads the log
+
+	allowBatches func() error
+	inner        message.InnerBatch // with the next two, scratch of addInnerBatch
+	tags         []int64
+	props        []byte
 }
 
 // dispatchBatch is the number of records that are parsed before they are applied. With many queues every
@@ -189,6 +194,10 @@ func (d *dispatcher) add(pos int64, r *message.Record) {
 	d.l.Coverage.Note(pos, r)
 	if r.IsFiller() {
 		d.fillers.Add(1)
+	}
+	if r.SysFlag.InnerBatch() {
+		d.addInnerBatch(pos, r)
+		return
 	}
 	uniq, keys, tags := d.scanner.Scan(r.Properties)
 	it := &d.batch[d.n]

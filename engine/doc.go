@@ -28,6 +28,7 @@
 //	recover derived                       the start; the log as queues and index see it
 //	dispatch* watch                       feeding queues and index; waiting for arrivals
 //	read* queueread archive               reads by position, key, time and queue offset; for an archive
+//	innerbatches                          records with many messages: their version, and their dispatch
 //	keeper acked ownfiles                 checkpoints; how far the log was acknowledged; corrupt small files
 //	cleaner earlydeletion backlog         retention and disk levels; deletions that free nothing; what readers wait for
 //	passed standstill                     a clock that jumps; a disk that hangs

@@ -241,6 +241,7 @@ func (k *keeper) saveState(clean bool) error {
 	st.Format = k.s.o.Format
 	st.SegmentBytes = k.s.o.SegmentBytes
 	st.QueueFileBytes = k.s.o.QueueFileBytes
+	st.Batches = k.s.HasInnerBatches()
 	st.First = nil
 	if first, ok := k.s.files.Min(); ok {
 		st.Start = max(st.Start, first)

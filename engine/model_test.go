@@ -21,6 +21,7 @@ import (
 	"rmq/internal/base/vfs/vfstest"
 	"rmq/internal/base/virtualtime"
 	"rmq/internal/disk/format"
+	"rmq/internal/lab/batches"
 	"rmq/internal/lab/labtest"
 	"rmq/message"
 )
@@ -29,6 +30,8 @@ import (
 type storedRecord struct {
 	sent
 	end, time int64
+	start     int64 // of its record, which may be an inner batch
+	size      int64 // of the record that a read returns
 }
 
 // modelReader is a read that is still held, and what it must show until it is released.
@@ -134,8 +137,9 @@ func (m *modelStore) stored(t *rapid.T, res Result, list ...sent) {
 		if want := int64(len(m.queue(q))); x.res.QueueOffset != want {
 			t.Fatalf("%v: queue offset %d, want %d", q, x.res.QueueOffset, want)
 		}
-		pos += int64(len(record(x.topic, x.queue, x.body, x.key)))
-		m.log = append(m.log, storedRecord{x, pos, res.StoreTime})
+		size := int64(len(record(x.topic, x.queue, x.body, x.key)))
+		pos += size
+		m.log = append(m.log, storedRecord{x, pos, res.StoreTime, x.res.Pos, size})
 	}
 	m.tail = pos
 	m.visible = max(m.visible, min(m.tail, m.confirm))
@@ -301,11 +305,13 @@ func (m *modelStore) read(t *rapid.T, q QueueName, offset int64, count, limit in
 		status, next = ReadOffsetOverflow, high
 	default:
 		for size := int64(0); next < high && len(want) < count; next++ {
-			size += list[next].end - list[next].res.Pos
-			if len(want) > 0 && size > int64(limit) {
+			// The entry of a record has only its whole size.
+			x := list[next]
+			if len(want) > 0 && (size+x.size > int64(limit) || x.start == x.res.Pos && size+x.end-x.start > int64(limit)) {
 				break
 			}
-			want = append(want, list[next])
+			size += x.size
+			want = append(want, x)
 		}
 	}
 	if r.Status == ReadNoQueue && high == 0 {
@@ -561,6 +567,7 @@ func (m *modelStore) steps() map[string]func(*rapid.T) {
 		"append": m.appendOne,
 		"submit": m.submitSeveral,
 		"batch":  m.appendBatch,
+		"inner":  m.appendInnerBatch,
 
 		"get":    m.readByOffset,
 		"let go": m.checkReaders,
@@ -590,7 +597,7 @@ func (m *modelStore) steps() map[string]func(*rapid.T) {
 		"": m.checkPositions,
 	}
 	// A second name makes a step twice as likely.
-	for _, often := range []string{"append", "submit", "confirm", "truncate", "retain"} {
+	for _, often := range []string{"append", "submit", "inner", "confirm", "truncate", "retain"} {
 		steps[often+" again"] = steps[often]
 	}
 	return steps
@@ -635,6 +642,39 @@ func (m *modelStore) appendBatch(t *rapid.T) {
 		t.Fatalf("batch: %v", err)
 	}
 	m.stored(t, res, list...)
+}
+
+// appendInnerBatch appends several messages as one record. Its entries may fill several queue files.
+func (m *modelStore) appendInnerBatch(t *rapid.T) {
+	q := drawQueue(t)
+	b := batches.Batch{Form: batches.Form(rapid.IntRange(0, int(batches.LZ4)).Draw(t, "form")), First: uint64(m.n)}
+	var list []sent
+	keyed := rapid.Bool().Draw(t, "keyed")
+	for i := range rapid.SampledFrom([]int{1, 4, 9, 30}).Draw(t, "members") {
+		m.n++
+		x := sent{topic: q.Topic, queue: q.ID, key: b.Key(i), body: bytes.Repeat([]byte{byte(m.n)}, 1+m.n%20)}
+		var own []string
+		if keyed {
+			x.key = fmt.Sprintf("k%d", m.n%6)
+			own = []string{message.PropKeys, x.key}
+		}
+		b.Add(x.body, own...)
+		list = append(list, x)
+	}
+	rec := b.Records(message.Message{Topic: q.Topic, QueueID: q.ID, BornHost: bornHost, StoreHost: storeHost})
+	res, err := m.s.Append(modelContext(t), rec)
+	if err != nil || res.Pos < m.tail || res.QueueOffset != int64(len(m.queue(q))) || int(res.Count) != len(list) {
+		t.Fatalf("inner batch of %d after offset %d at %d: %+v, %v", len(list), len(m.queue(q)), m.tail, res, err)
+	}
+
+	var inner message.InnerBatch
+	require.NoError(t, inner.Open(new(mustParse(t, rec))))
+	m.tail = res.Pos + int64(len(rec))
+	for i, x := range list {
+		x.res = Result{Pos: res.Pos + int64(i), QueueOffset: res.QueueOffset + int64(i), StoreTime: res.StoreTime}
+		m.log = append(m.log, storedRecord{x, m.tail, res.StoreTime, res.Pos, int64(inner.RecordBytes(i))})
+	}
+	m.visible = max(m.visible, min(m.tail, m.confirm))
 }
 
 // readByOffset reads a queue at any offset, also just outside of it, and may keep the result for later.
@@ -698,7 +738,7 @@ func (m *modelStore) truncate(t *rapid.T) {
 	places := []int64{m.tail}
 	for _, x := range m.log {
 		if x.end >= m.visible { // the last one that readers see, too
-			places = append(places, x.res.Pos, x.end)
+			places = append(places, x.start, x.end)
 		}
 	}
 	pos := rapid.SampledFrom(places).Draw(t, "pos")

@@ -28,10 +28,12 @@ func (k *keeper) checkFiles() (repaired int, err error) {
 		}
 	}
 
+	k.s.batches.raising.Lock()
 	m, _ := layout.LoadManifest(o.FS, o.Dir)
 	restore(path.Join(layout.OwnDir(o.Dir), layout.Manifest), m != nil, func() error {
-		return layout.CreateManifest(o.shape())
+		return layout.CreateManifest(k.s.shape())
 	})
+	k.s.batches.raising.Unlock()
 
 	abortPath := path.Join(o.Dir, abortName)
 	abort, _ := vfs.ReadFile(o.FS, abortPath)
@@ -76,7 +78,8 @@ func (s *Store) restoreManifest(failed error) (*layout.StoreManifest, error) {
 		return nil, failed
 	}
 	o.Logger.Warn("the manifest is damaged or missing: it is written again", "path", name, "err", err)
-	if err := layout.CreateManifest(o.shape()); err != nil {
+	s.batches.allowed.Store(state != nil && state.Batches)
+	if err := layout.CreateManifest(s.shape()); err != nil {
 		return nil, err
 	}
 	return layout.OpenManifest(o.shape())

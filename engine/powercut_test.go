@@ -101,6 +101,8 @@ func (h *history) step(ctx context.Context, s *engine.Store, rng *rand.Rand) err
 		return s.Checkpoint(ctx)
 	case 2, 3, 4:
 		return h.vector(s, 2+rng.IntN(6))
+	case 5, 6:
+		return h.batch(ctx, s)
 	default:
 		return h.one(ctx, s)
 	}
@@ -119,6 +121,19 @@ func (h *history) one(ctx context.Context, s *engine.Store) error {
 		return err
 	}
 	h.ack(crashtest.Ack{Queue: queue, Seq: seq, Pos: res.Pos, Offset: res.QueueOffset})
+	return nil
+}
+
+func (h *history) batch(ctx context.Context, s *engine.Store) error {
+	rec, acks := h.src.InnerBatch(int32(h.seq%3), 0, h.seq)
+	h.seq += crashtest.BatchMessages
+	res, err := s.Append(ctx, rec)
+	if err != nil {
+		return err
+	}
+	for _, a := range acks(res) {
+		h.ack(a)
+	}
 	return nil
 }
 

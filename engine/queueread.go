@@ -8,6 +8,7 @@ import (
 	"rmq/engine/internal/queue"
 	"rmq/internal/base/vfs"
 	"rmq/internal/disk/format"
+	"rmq/message"
 )
 
 // ReadQuery selects the records of a queue to read.
@@ -34,10 +35,34 @@ type ReadQuery struct {
 	// [ReadResult.Use], whose rules also apply to Accept. The result keeps no file open.
 	// Match may be called ahead of the read and repeatedly, so it must have no state.
 	Borrow bool
+	// WholeBatches returns inner batches as they are stored, unless Accept is set; see [message.InnerBatch]. They may have messages
+	// before Offset, beyond MaxCount, and with other tags. Without it each member becomes a record of its own.
+	WholeBatches bool
 }
 
-func (q *ReadQuery) accepts(rec []byte) bool {
-	return q.Accept == nil || q.Accept(rec)
+// verdict is the outcome of a first look at a record.
+type verdict int
+
+const (
+	rejected verdict = iota
+	accepted
+	toSplit // an inner batch
+)
+
+func (q *ReadQuery) judge(rec []byte) verdict {
+	switch {
+	case message.IsInnerBatch(rec):
+		return toSplit
+	case q.Accept == nil || q.Accept(rec):
+		return accepted
+	}
+	return rejected
+}
+
+// takes reports whether the limits of the query allow a record of n bytes at r.NextOffset.
+func (r *ReadResult) takes(query *ReadQuery, n int) bool {
+	fits := len(r.pieces) == 0 || r.Bytes+n <= query.MaxBytes
+	return fits && (!query.Consecutive || r.NextOffset == query.Offset+int64(r.Count()))
 }
 
 // Get reads up to maxCount records of maxBytes in all from a queue, beginning at offset. The first
@@ -134,6 +159,11 @@ const maxUnreadable = 64
 func (s *Store) unreadable(q *queue.ConsumeQueue, offset int64, err error) error {
 	var e [1]format.CQEntry
 	next := offset + 1
+	if s.HasInnerBatches() {
+		if n, _ := q.Read(offset, e[:]); n > 0 {
+			next = s.afterRecord(q, offset, e[0].Offset+1)
+		}
+	}
 	good := false
 	for range maxUnreadable {
 		n, _ := q.Read(next, e[:]) // the reader that continues there gets the error
@@ -165,11 +195,17 @@ func (s *Store) unreadable(q *queue.ConsumeQueue, offset int64, err error) error
 
 // afterLoss returns the first offset of q that may be readable after the unreadable one whose record was at pos.
 func (s *Store) afterLoss(q *queue.ConsumeQueue, offset, pos int64) int64 {
-	if end := s.heal.LostUntil(pos); end > pos {
-		isLost := func(_ int64, e format.CQEntry) (bool, error) { return e.Offset < end, nil }
-		if next, err := q.Search(q.Read, offset+1, q.Max(), isLost); err == nil {
-			return next
-		}
+	if end := s.heal.LostUntil(pos); end > pos || s.HasInnerBatches() {
+		return s.afterRecord(q, offset, max(end, pos+1))
+	}
+	return offset + 1
+}
+
+// afterRecord returns the first offset after this one whose record does not begin before pos.
+func (s *Store) afterRecord(q *queue.ConsumeQueue, offset, pos int64) int64 {
+	isBefore := func(_ int64, e format.CQEntry) (bool, error) { return e.Offset < pos, nil }
+	if next, err := q.Search(q.Read, offset+1, q.Max(), isBefore); err == nil {
+		return next
 	}
 	return offset + 1
 }
@@ -179,7 +215,8 @@ const entriesAtOnce = 128
 
 // queueScan is the progress of one read.
 type queueScan struct {
-	left    int   // entries that it may still look at
+	from    int64 // the offset of the entries at hand
+	left    int   // entries that it may still look at, from there on
 	passed  int   // bytes of records that Accept has refused; they stay in memory until the result is released
 	cuts    int64 // truncations of the log when the entries at hand were read
 	trusted bool  // those entries come from memory or have a checksum
@@ -219,15 +256,15 @@ func (s *Store) scanQueue(r *ReadResult, q *queue.ConsumeQueue, query *ReadQuery
 // scanEntries is scanQueue up to the first corrupt entry.
 func (s *Store) scanEntries(r *ReadResult, q *queue.ConsumeQueue, query *ReadQuery, scan *queueScan) error {
 	var entries [entriesAtOnce]format.CQEntry
-	for len(r.pieces) < query.MaxCount && r.NextOffset < r.MaxOffset && scan.left > 0 {
+	for r.Count() < query.MaxCount && r.NextOffset < r.MaxOffset && scan.left > 0 {
 		if query.InMemory && r.NextOffset < q.MemoryFrom() {
 			return coldEnd(r)
 		}
 
 		// Load the count before the entries, so that takeEntries notices any truncation that makes them stale.
 		scan.cuts = s.log.Cuts.Load()
-		from := r.NextOffset
-		n, trusted, err := q.ReadStored(from, entries[:min(len(entries), scan.left)])
+		scan.from = r.NextOffset
+		n, trusted, err := q.ReadStored(scan.from, entries[:min(len(entries), scan.left)])
 		if errors.Is(err, ErrOffsetTooSmall) {
 			// Retention or a deletion has overtaken this read.
 			if len(r.pieces) == 0 {
@@ -249,7 +286,7 @@ func (s *Store) scanEntries(r *ReadResult, q *queue.ConsumeQueue, query *ReadQue
 
 		scan.trusted = trusted
 		full, err := s.takeEntries(r, q, query, entries[:n], scan)
-		scan.left -= int(r.NextOffset - from)
+		scan.left -= int(r.NextOffset - scan.from)
 		if full || err != nil {
 			return err
 		}
@@ -302,9 +339,7 @@ func (s *Store) takeEntries(
 				r.Status = ReadNoMatch
 			}
 			continue
-		case !none && r.Bytes+int(e.Size) > query.MaxBytes:
-			return true, nil
-		case query.Consecutive && r.NextOffset != query.Offset+int64(len(r.pieces)):
+		case !r.takes(query, int(e.Size)):
 			return true, nil
 		}
 
@@ -312,7 +347,13 @@ func (s *Store) takeEntries(
 		if maps && i >= loaded {
 			loaded = i + s.loadRecords(r, q, query, entries[i:])
 		}
-		accepted, err := s.addEntry(r, slot, query, entries[i:], scan.trusted)
+		v, err := s.addEntry(r, slot, query, entries[i:], scan.trusted)
+		if v == toSplit {
+			if full, err = s.takeMembers(r, slot, e.Offset, query, scan); err != nil {
+				err = s.unreadable(q, r.NextOffset, err)
+			}
+			return full, err // the caller reads the entries after it
+		}
 		if err != nil {
 			if !scan.trusted {
 				return true, q.Damaged(slot.Offset, queue.ErrNotInLog)
@@ -337,7 +378,7 @@ func (s *Store) takeEntries(
 		r.NextOffset++
 		r.LastPos = e.Offset
 
-		if !accepted {
+		if v == rejected {
 			r.drop()
 			if none {
 				r.Status = ReadNoMatch
@@ -349,24 +390,24 @@ func (s *Store) takeEntries(
 			continue
 		}
 		r.Status = ReadFound
-		if len(r.pieces) == query.MaxCount {
+		if r.Count() >= query.MaxCount {
 			return true, nil
 		}
 	}
 	return false, nil
 }
 
-// addEntry adds the record of the first entry to r, and reports whether query.Accept wants it.
+// addEntry adds the record of the first entry to r, and returns the verdict of the query.
 func (s *Store) addEntry(
 	r *ReadResult,
 	slot queue.Slot,
 	query *ReadQuery,
 	entries []format.CQEntry,
 	trusted bool,
-) (accepted bool, err error) {
+) (v verdict, err error) {
 	if !r.loan.Empty() {
-		if added, accepted := s.addMapped(r, slot, entries[0], query); added {
-			return accepted, nil
+		if added, v := s.addMapped(r, slot, entries[0], query); added {
+			return v, nil
 		}
 	}
 
@@ -382,7 +423,10 @@ func (s *Store) addEntry(
 	} else {
 		err = s.addDoubted(r, slot, entries[0], from)
 	}
-	return err == nil && query.accepts(r.pieces[len(r.pieces)-1]), err
+	if err != nil {
+		return rejected, err
+	}
+	return query.judge(r.pieces[len(r.pieces)-1]), nil
 }
 
 // maxPassed bounds the bytes that one read skips because of ReadQuery.Accept.
@@ -398,7 +442,7 @@ func coldEnd(r *ReadResult) error {
 
 // Entries reads up to limit entries of a queue from offset on; fewer come where the queue ends, none
 // at its end. [ErrNotFound] without such a queue, [ErrOffsetTooSmall] below its minimum. Corrupt entries are
-// rebuilt as in [Store.Get].
+// rebuilt as in [Store.Get]. All members of an inner batch have the position and the size of its record.
 func (s *Store) Entries(topic string, queueID int32, offset int64, limit int) (_ []format.CQEntry, err error) {
 	defer s.endRead(&err)
 	q := s.queues.Lookup(topic, queueID)

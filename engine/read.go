@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"slices"
 
@@ -60,6 +61,9 @@ type ReadResult struct {
 	Bytes      int
 	LastPos    int64 // in the log, of the last record looked at; -1 if none was
 
+	members int  // messages in whole inner batches, beyond one for each
+	revoked bool // a mapping was lost during the read
+
 	pieces [][]byte
 	chunks []*commitlog.Chunk
 	files  []*mappedfile.MappedFile
@@ -82,9 +86,9 @@ func (r *ReadResult) admit(n int) {
 	}
 }
 
-// Count returns the number of records.
+// Count returns the number of messages. It is that of the records, except with ReadQuery.WholeBatches.
 func (r *ReadResult) Count() int {
-	return len(r.pieces)
+	return len(r.pieces) + r.members
 }
 
 // HaveBodies reports whether all records are known to have a body, without reading them. That is the case for those that were
@@ -344,7 +348,7 @@ func (r *ReadResult) drop() {
 	r.pieces = r.pieces[:last]
 }
 
-// Lookup reads the one record at pos. The result must be released, also after an error.
+// Lookup reads the one message at pos, also a member of an inner batch. The result must be released, also after an error.
 func (s *Store) Lookup(pos int64) (_ *ReadResult, err error) {
 	defer s.endRead(&err)
 	r := &ReadResult{LastPos: pos, reserve: s.o.Reserve}
@@ -358,20 +362,26 @@ func (s *Store) Lookup(pos int64) (_ *ReadResult, err error) {
 		return r, ErrOffsetTooLarge
 	}
 
-	// A corrupt head looks like a wrong position, so both go to the repair. Memory needs none.
-	n, err := s.addAt(r, pos)
-	if repair.IsSuspect(err) && !s.log.InMemory(pos) && !s.heal.IsLost(pos) {
-		if err := s.heal.RepairBriefly(pos, n); err != nil {
-			return r, err
-		}
-		_, err = s.addAt(r, pos)
-		err = s.heal.UnlessUnsteady(err, queue.Slot{}, pos)
-	}
+	err = s.readRepairing(r, pos, s.addMessageAt)
 	if err == nil && r.rec.IsFiller() {
 		r.drop()
 		err = fmt.Errorf("record at %d was lost to corruption: %w", pos, ErrNotFound)
 	}
 	return r, err
+}
+
+// readRepairing calls add, and again after a repair if that may help.
+func (s *Store) readRepairing(r *ReadResult, pos int64, add func(r *ReadResult, pos int64) (int, error)) error {
+	// A corrupt head looks like a wrong position, so both go to the repair. Memory needs none.
+	n, err := add(r, pos)
+	if !repair.IsSuspect(err) || s.log.InMemory(pos) || s.heal.IsLost(pos) {
+		return err
+	}
+	if err := s.heal.RepairBriefly(pos, n); err != nil {
+		return err
+	}
+	_, err = add(r, pos)
+	return s.heal.UnlessUnsteady(err, queue.Slot{}, pos)
 }
 
 // addAt adds the record at pos to an empty result. It also returns the number of bytes that it has read there.
@@ -430,6 +440,18 @@ func (s *Store) QueryKey(topic, key string, limit int, begin, end int64) (_ []in
 	if s.index == nil {
 		return nil, fmt.Errorf("messageIndexEnable is off: %w", ErrUnsupported)
 	}
+	found, err := s.queryIndex(topic, key, limit, begin, end)
+	if err == nil && s.HasInnerBatches() {
+		found, err = s.findMembers(found, topic, key, begin, end)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return found[max(len(found)-max(limit, 0), 0):], nil
+}
+
+// queryIndex returns the positions of the visible records that the index has for a key, in ascending order.
+func (s *Store) queryIndex(topic, key string, limit int, begin, end int64) ([]int64, error) {
 	found, err := s.index.Query(s.group.Context(), s.queues.Patience, topic, key, limit, begin, end)
 	if err != nil {
 		return nil, err
@@ -526,7 +548,7 @@ func (s *Store) StoreTime(topic string, queueID int32, offset int64) (_ int64, e
 	return s.storeTime(q.Slot(offset), e[0])
 }
 
-// Scan calls f with every record from pos on that is visible at the time of the call, checksums
+// Scan calls f with every message from pos on that is visible at the time of the call, checksums
 // verified, until f returns false. It returns the position after the last one. rec is valid
 // during the call of f. With Options.Replicas it repairs corruption, and passes over lost records and
 // bad sectors.
@@ -535,8 +557,34 @@ func (s *Store) Scan(ctx context.Context, pos int64, f func(pos int64, rec *mess
 	reader := s.log.Reader()
 	reader.InUnit = true
 	defer reader.Close()
-	visit := func(at int64, r *message.Record) bool {
-		return ctx.Err() == nil && !s.closed.Load() && f(at, r)
+
+	// A scan can end and begin inside an inner batch.
+	start, stop := pos, int64(-1)
+	if s.HasInnerBatches() {
+		_, _ = s.withBatchAt(pos, func(_ *message.InnerBatch, i int) { start -= int64(i) }) // the walk meets the same error
 	}
-	return s.heal.WalkReadable(ctx, reader, pos, s.log.Visible.Load(), nil, visit)
+	var batch message.InnerBatch
+	var failure error
+	member := func(m *message.Record) error {
+		if m.PhysicalOffset >= pos && !f(m.PhysicalOffset, m) {
+			stop = m.PhysicalOffset
+			return io.EOF
+		}
+		return nil
+	}
+	visit := func(at int64, r *message.Record) bool {
+		switch {
+		case ctx.Err() != nil || s.closed.Load():
+			return false
+		case !r.SysFlag.InnerBatch():
+			return f(at, r)
+		}
+		failure = batch.Each(r, member)
+		return failure == nil
+	}
+	end, err := s.heal.WalkReadable(ctx, reader, start, s.log.Visible.Load(), nil, visit)
+	if stop >= 0 {
+		return stop, err
+	}
+	return max(end, pos), cmp.Or(err, failure)
 }

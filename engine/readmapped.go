@@ -35,7 +35,7 @@ func (s *Store) acquireSegment(pos int64) logmap.Segment {
 // readBorrowed is Read with query.Borrow.
 func (s *Store) readBorrowed(r *ReadResult, query *ReadQuery) error {
 	err := s.readQueue(r, query)
-	if r.Use(func() {}) != nil {
+	if r.revoked || r.Use(func() {}) != nil {
 		// The repair of one record revokes those before it.
 		copied := *query
 		copied.Borrow = false
@@ -56,7 +56,7 @@ func (s *Store) maps(query *ReadQuery) bool {
 // requests those of the next read ahead of it. It returns the number of entries that it has dealt with.
 func (s *Store) loadRecords(r *ReadResult, q *queue.ConsumeQueue, query *ReadQuery, entries []format.CQEntry) int {
 	var nowRoom, nextRoom [entriesAtOnce]logmap.Span
-	count := query.MaxCount - len(r.pieces)
+	count := query.MaxCount - r.Count()
 	if query.Accept != nil {
 		count = max(count, min(int(r.NextOffset-query.Offset), entriesAtOnce)) // more, the more it has rejected
 	}
@@ -104,11 +104,15 @@ func (s *Store) spansInFiles(
 ) ([]logmap.Span, int) {
 	written := s.log.Written.Load()
 	cached := s.log.Chunks.Start()
+	last := int64(-1)
 	for i, e := range entries {
 		if !e.Valid() || e.IsFiller() || query.Match != nil && !query.Match(e.TagsHash) {
 			continue
 		}
-		count--
+		if count--; e.Offset == last {
+			continue // a further member of an inner batch
+		}
+		last = e.Offset
 		bytes -= int(e.Size)
 		if i > 0 && (count < 0 || bytes < 0) {
 			return spans, i
@@ -133,15 +137,16 @@ func (s *Store) loadSpans(loan *logmap.Loan, now, next []logmap.Span, until int6
 	s.mapped.Load(loan, now, next, until-now[len(now)-1].End > logmap.StreamBytes)
 }
 
-// addMapped adds the record of an entry if it is loaded and sound, and reports whether query.Accept wants it. It leaves
+// addMapped adds the record of an entry if it is loaded and sound, and returns the verdict of the query. It leaves
 // every other record to pread, so that corruption is reported and repaired in one place.
-func (s *Store) addMapped(r *ReadResult, at queue.Slot, e format.CQEntry, query *ReadQuery) (added, accepted bool) {
+func (s *Store) addMapped(r *ReadResult, at queue.Slot, e format.CQEntry, query *ReadQuery) (added bool, v verdict) {
 	var rec []byte
 	var file *mappedfile.MappedFile
 	var sound bool
 	verify := func() {
-		sound = s.checkRead(r, at, e.Offset, rec) == nil
-		accepted = sound && query.accepts(rec)
+		if sound = s.checkRead(r, at, e.Offset, rec) == nil; sound {
+			v = query.judge(rec)
+		}
 	}
 	read := r.loan.Read(spanOf(e), func(b []byte) {
 		if query.Borrow {
@@ -158,10 +163,10 @@ func (s *Store) addMapped(r *ReadResult, at queue.Slot, e format.CQEntry, query 
 		}
 	}
 	if !read || !sound {
-		return false, false
+		return false, rejected
 	}
 	r.add(rec)
-	return true, accepted
+	return true, v
 }
 
 // Use is [ReadResult.Use] for the result of [Store.BorrowRaw] and [Store.BorrowVerified].

@@ -200,15 +200,15 @@ func (s *Store) load(ctx context.Context) (*loaded, error) {
 	}
 
 	// The manifest comes last, so that it records only options with which the files could be opened.
-	if man == nil {
-		if err := layout.CreateManifest(o.shape()); err != nil {
-			return nil, err
-		}
+	if err := s.adoptManifest(man); err != nil {
+		return nil, err
 	}
+	forLog.AllowBatches = s.allowBatches
 	s.log = commitlog.New(forLog, s.files, &s.mapped, s.queues)
 	s.log.Scattered = s.report.Adopted || s.report.Rebooted
 	s.heal.Attach(s.log, s.queues)
 	s.disp = newDispatcher(s.log, s.queues, s.index)
+	s.disp.allowBatches = s.allowBatches
 	s.disp.reader.CheckFiles = o.heals() // without a repair, corruption would only stop all queues
 	return ld, nil
 }

@@ -44,6 +44,7 @@ type Store struct {
 	holds holds
 
 	consumers consumers
+	batches   innerBatches
 
 	cleaner *cleaner
 	removed atomic.Int64 // bytes that retention has removed

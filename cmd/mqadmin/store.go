@@ -252,6 +252,9 @@ func printReport(w io.Writer, dir string, r *storetool.Report) {
 	}
 	fmt.Fprintf(w, "%s: log %d to %d, %d records, %d queues with %d entries, %d index files with %d entries\n",
 		dir, r.Min, r.End, r.Records, r.Queues, r.QueueEntries, r.IndexFiles, r.IndexEntries)
+	if r.InnerBatches > 0 {
+		fmt.Fprintf(w, "inner batches: %d; Apache's broker cannot take over this store while it has any\n", r.InnerBatches)
+	}
 	fmt.Fprintf(w, "%s, %s\n", count(r.Faults, "fault"), count(r.Notes, "note"))
 }
 

@@ -102,6 +102,7 @@ func (s *Store) Records(ctx context.Context, f func(r *message.Record) error) er
 		return nil
 	}
 	s.skipped = 0
+	var batch message.InnerBatch
 	t, err := s.walk(ctx, s.begin(), visitor{
 		damaged: func(d damage) error {
 			s.skipped += d.to - d.from
@@ -111,7 +112,7 @@ func (s *Store) Records(ctx context.Context, f func(r *message.Record) error) er
 			if r.IsFiller() {
 				return nil
 			}
-			return f(r)
+			return batch.Each(r, f)
 		},
 	})
 	if err == nil && s.holder == 0 { // a running broker writes over zeros
@@ -139,4 +140,9 @@ func (s *Store) chooseFraming() error {
 	}
 	s.units, _ = s.o.Framing.(engine.Units)
 	return nil
+}
+
+// hasInnerBatches reports whether the log has had one.
+func (s *Store) hasInnerBatches() bool {
+	return s.manifest != nil && s.manifest.FormatVersion >= layout.VersionBatches || s.state != nil && s.state.Batches
 }

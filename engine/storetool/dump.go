@@ -521,15 +521,21 @@ func (d *dumper) broken(ctx context.Context) error {
 // records writes the selected records, the damage between them, and any bytes after the last one.
 func (d *dumper) records(ctx context.Context) error {
 	from := max(d.o.FromPos, d.s.begin())
+	var batch message.InnerBatch
 	tail, err := d.s.walk(ctx, from, visitor{
 		record: func(pos int64, _ []byte, r *message.Record) error {
 			if r.IsFiller() {
 				return d.void("filler", pos, pos+int64(r.Size), "in place of lost records")
 			}
-			if !d.wants(string(r.Topic), r.QueueID) || !d.wantsOffset(r.QueueOffset) {
+			if !d.wants(string(r.Topic), r.QueueID) {
 				return nil
 			}
-			return d.record(pos, r)
+			return batch.Each(r, func(m *message.Record) error {
+				if !d.wantsOffset(m.QueueOffset) {
+					return nil
+				}
+				return d.record(pos+m.QueueOffset-r.QueueOffset, m)
+			})
 		},
 		damaged: func(x damage) error {
 			return d.void("damage", x.from, x.to, x.err.Error())

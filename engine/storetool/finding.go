@@ -106,6 +106,8 @@ type Report struct {
 	QueueEntries int64 `json:"queueEntries"`
 	IndexFiles   int   `json:"indexFiles"`
 	IndexEntries int64 `json:"indexEntries"`
+	// InnerBatches counts the records with several messages. Records counts each of those messages.
+	InnerBatches int64 `json:"innerBatches,omitempty"`
 }
 
 // OK reports whether there was no fault.

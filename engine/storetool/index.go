@@ -342,6 +342,14 @@ func indexHashes(dst []int32, r *message.Record) []int32 {
 	if r.SysFlag.Transaction() == message.FlagRollback {
 		return dst
 	}
+	if r.SysFlag.InnerBatch() {
+		if b := new(message.InnerBatch); b.Skim(r) == nil {
+			for key := range b.IndexKeys() {
+				dst = append(dst, format.IndexHash(r.Topic, key))
+			}
+		}
+		return dst
+	}
 	uniq, keys, _ := r.Properties.Scan()
 	if len(uniq) > 0 {
 		dst = append(dst, format.IndexHash(r.Topic, uniq))

@@ -26,7 +26,7 @@ func (w *liveWalk) deleted(key queueKey, q *liveQueue, r *message.Record) bool {
 		return false
 	}
 	// Apache's broker records no deletion. It removes the directory, which needs a second witness.
-	return s.removed(key.topic, key.id, r.QueueOffset+1) || r.PhysicalOffset < w.recreated[key.topic]
+	return s.removed(key.topic, key.id, r.Next()) || r.PhysicalOffset < w.recreated[key.topic]
 }
 
 // isSystem reports whether a topic is the broker's own. Those cannot be deleted, and topics.json lacks some.
@@ -103,7 +103,7 @@ func (w *liveWalk) checkAbsent(key queueKey, q *liveQueue, offset int64) error {
 
 // isAt reports whether r, which may be nil, has this place in a queue.
 func isAt(r *message.Record, key queueKey, offset int64) bool {
-	return r != nil && queued(r) && string(r.Topic) == key.topic && r.QueueID == key.id && r.QueueOffset == offset
+	return r != nil && queued(r) && string(r.Topic) == key.topic && r.QueueID == key.id && r.QueueOffset <= offset && offset < r.Next()
 }
 
 // recordOf returns the sound record at which an entry points, or nil if there is none.

@@ -89,6 +89,7 @@ func (s *Store) Live(ctx context.Context, f func(r *message.Record) error) (*Liv
 		return nil, err
 	}
 
+	var batch message.InnerBatch
 	end, err := s.walk(ctx, s.begin(), visitor{
 		units:   true,
 		damaged: w.damaged,
@@ -97,7 +98,7 @@ func (s *Store) Live(ctx context.Context, f func(r *message.Record) error) (*Liv
 			if err != nil || !live {
 				return err
 			}
-			return f(r)
+			return batch.Each(r, f)
 		},
 	})
 	if err = cmp.Or(s.disk.err(), err); err != nil {
@@ -213,10 +214,6 @@ func (v *queueView) entry(n int64) (e format.CQEntry, err error) {
 
 // live reports whether a consumer can get a record.
 func (w *liveWalk) live(r *message.Record) (bool, error) {
-	if r.SysFlag.Has(message.FlagInnerBatch) {
-		return false, fmt.Errorf("the record at %d is an inner batch (queue.type=BatchCQ): %w",
-			r.PhysicalOffset, engine.ErrUnsupported)
-	}
 	if !queued(r) {
 		return false, nil
 	}
@@ -227,10 +224,10 @@ func (w *liveWalk) live(r *message.Record) (bool, error) {
 
 	switch {
 	case q.next == 0 && w.deleted(key, q, r):
-		w.report.Deleted[key.topic]++
+		w.report.Deleted[key.topic] += int64(r.Count())
 		return false, nil
 	case r.QueueOffset < q.next:
-		w.report.Repeated++
+		w.report.Repeated += int64(r.Count())
 		return false, w.checkRepeated(key, q, r)
 	case r.QueueOffset > q.next:
 		if err := w.checkAbsent(key, q, r.QueueOffset-1); err != nil {
@@ -238,9 +235,9 @@ func (w *liveWalk) live(r *message.Record) (bool, error) {
 		}
 	}
 	if q.high == 0 && w.dispatched(r) {
-		w.report.Unlisted[key.topic]++
+		w.report.Unlisted[key.topic] += int64(r.Count())
 	}
-	q.next = r.QueueOffset + 1
+	q.next = r.Next()
 	return true, nil
 }
 

@@ -185,11 +185,9 @@ func nameable(topic []byte, id int32) bool {
 	return id >= 0 && queue.CanBeDir(string(topic))
 }
 
-// queued reports whether a record has an entry in a consume queue of the ordinary kind.
+// queued reports whether a record has an entry in a consume queue.
 func queued(r *message.Record) bool {
-	return r.SysFlag.ConsumesOffset() &&
-		!r.SysFlag.Has(message.FlagInnerBatch) &&
-		nameable(r.Topic, r.QueueID)
+	return r.SysFlag.ConsumesOffset() && nameable(r.Topic, r.QueueID)
 }
 
 // queueCheck compares one queue with the records of the log.
@@ -253,8 +251,8 @@ func (c *queueChecks) replaced(r *message.Record) bool {
 	return q.anew > 0
 }
 
-// expect notes the entry of a record, and reports whether its queue offset is right. want is the right offset.
-func (c *queueChecks) expect(r *message.Record, e format.CQEntry) (want int64, ok bool, err error) {
+// expect notes the entries of a record, one for each of tags, and reports whether its queue offset is right. want is the right offset.
+func (c *queueChecks) expect(r *message.Record, e format.CQEntry, tags []int64) (want int64, ok bool, err error) {
 	q := c.get(r.Topic, r.QueueID)
 	queueOffset := r.QueueOffset
 	// The offsets between may be those of lost records. A checksum, or the queue, rules out that this one is corrupt.
@@ -300,7 +298,7 @@ func (c *queueChecks) expect(r *message.Record, e format.CQEntry) (want int64, o
 	q.alt = -1
 	q.room = c.voids.room
 	if !ok {
-		q.alt = queueOffset + 1
+		q.alt = r.Next()
 		if len(q.want) == 0 && q.next == 0 {
 			q.seen = true
 			q.start = want
@@ -308,9 +306,11 @@ func (c *queueChecks) expect(r *message.Record, e format.CQEntry) (want int64, o
 	}
 
 	// The entry is expected at the right offset even if the record has a wrong one.
-	q.want = format.AppendCQEntry(q.want, e)
-	q.next = want + 1
-	c.bytes += format.CQEntryBytes
+	for _, e.TagsHash = range tags {
+		q.want = format.AppendCQEntry(q.want, e)
+	}
+	q.next = want + int64(len(tags))
+	c.bytes += len(tags) * format.CQEntryBytes
 	if c.bytes >= flushAt {
 		err = c.flushAll()
 	}

@@ -42,8 +42,10 @@ func TestRandomDamage(t *testing.T) {
 	running := vfstest.NewHeap()
 	s := openEngine(t, small(running, "store"))
 	fill(t, s, 1, 100)
+	fillBatches(t, s, 20)
 	require.NoError(t, s.Checkpoint(t.Context()))
 	fill(t, s, 2, 50)
+	fillBatches(t, s, 10)
 	killed := running.KillImage()
 	require.NoError(t, s.Close())
 	known := map[string]bool{}

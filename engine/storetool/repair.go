@@ -371,9 +371,9 @@ func (r *repairer) drop(pos int64, rec *message.Record) {
 		}
 		r.dropped[k] = d
 	}
-	d.Records++
+	d.Records += int64(rec.Count())
 	d.MinOffset = min(d.MinOffset, rec.QueueOffset)
-	d.MaxOffset = max(d.MaxOffset, rec.QueueOffset)
+	d.MaxOffset = max(d.MaxOffset, rec.Next()-1)
 	d.LastPos = pos
 	d.LastStore = rec.StoreTimestamp
 }

@@ -109,6 +109,7 @@ func (r *repairer) findLost(ctx context.Context, filled *Store) error {
 		taken: map[int64]bool{},
 		seen:  map[queueKey]*queueExtent{},
 	}
+	l.voids.batches = r.s.hasInnerBatches()
 	l.voids.add(r.gone.from, r.gone.to)
 	l.fresh.add(r.gone.from, r.gone.to)
 	for _, d := range r.holes {
@@ -166,7 +167,7 @@ func (l *lossFinder) record(pos int64, _ []byte, rec *message.Record) error {
 		err = l.scan(k, q.next, rec.QueueOffset, span{q.to, pos}, true)
 	}
 	if rec.QueueOffset >= q.next || rec.QueueOffset == 0 {
-		q.next = rec.QueueOffset + 1
+		q.next = rec.Next()
 		q.to = end
 		q.room = l.voids.room
 	}
@@ -229,8 +230,10 @@ func (l *lossFinder) byClaims() {
 		q := l.seen[c.queue]
 		isLast := q == nil || c.pos >= q.to
 		if isLast && !l.taken[c.pos] && l.voids.has(c.pos) && c.offset == next[c.queue] {
-			l.lose(c.queue, c.offset, c.pos)
-			next[c.queue]++
+			for range c.count {
+				l.lose(c.queue, next[c.queue], c.pos)
+				next[c.queue]++
+			}
 		}
 	}
 }

@@ -141,7 +141,7 @@ func (p *planner) record(pos int64, rec *message.Record) error {
 
 	q.suspect = nil
 	if sound {
-		q.next = offset + 1
+		q.next = rec.Next()
 		q.room = p.voids.room
 		return nil
 	}
@@ -217,6 +217,7 @@ type claim struct {
 	queue  queueKey
 	offset int64
 	pos    int64
+	count  int // of its messages
 }
 
 // readClaims notes the claims of the corrupt records in the first part of a hole.
@@ -233,7 +234,7 @@ func (r *repairer) readClaims(d damage) error {
 	var rec message.Record
 	for pos := d.from; pos < log.Limit; pos = log.After(pos) {
 		if message.ParseRecord(b[pos-d.from:], &rec) == nil && rec.PhysicalOffset == pos && queued(&rec) {
-			r.claims = append(r.claims, claim{queueKey{string(rec.Topic), rec.QueueID}, rec.QueueOffset, pos})
+			r.claims = append(r.claims, claim{queueKey{string(rec.Topic), rec.QueueID}, rec.QueueOffset, pos, rec.Count()})
 		}
 	}
 	return nil

@@ -28,6 +28,7 @@ func Scan(ctx context.Context, o Options, from, to time.Time, f func(*message.Re
 	wanted := period{from, to}
 	part := s.partWith(wanted, span{s.begin(), written})
 
+	var batch message.InnerBatch
 	t, err := s.walk(ctx, part.from, visitor{
 		damaged: func(d damage) error {
 			// A broker has written on while the end was read, or Apache's has truncated the log without erasing the rest.
@@ -47,7 +48,7 @@ func Scan(ctx context.Context, o Options, from, to time.Time, f func(*message.Re
 				skippedBytes += int64(r.Size)
 				return nil
 			}
-			return f(r)
+			return batch.Each(r, f)
 		},
 	})
 	// An incomplete write at the end is no corruption, unless the broker had it on disk.

@@ -41,14 +41,19 @@ func (s spans) has(pos int64) bool {
 // segment with a blank where its last records are lost.
 type voids struct {
 	spans
-	room int64 // the number of records that fit into all of them
+	room    int64 // the number of messages that fit into all of them
+	batches bool  // the log may have inner batches, in which a message can take a single byte
 }
 
 // add notes the next such range.
 func (v *voids) add(from, to int64) {
 	if to-from >= message.MinFillerBytes {
 		v.spans.add(from, to)
-		v.room += (to - from) / message.MinFillerBytes
+		least := int64(message.MinFillerBytes)
+		if v.batches {
+			least = 1
+		}
+		v.room += (to - from) / least
 	}
 }
 

@@ -36,6 +36,9 @@ type verifier struct {
 	filled   span  // fillers that are not reported yet
 	last     int64 // store time of the newest record
 	endsLost bool  // fillers follow the newest record, or a blank in their place
+
+	batch message.InnerBatch // with tags, scratch of tagsOf
+	tags  []int64
 }
 
 // Verify checks every rule that a store obeys: each record against itself and its position, queues and index against
@@ -61,6 +64,7 @@ func (s *Store) Verify(ctx context.Context, o VerifyOptions) (*Report, error) {
 		r:      v.r,
 		all:    map[queueKey]*queueCheck{},
 		faulty: map[queueKey]bool{},
+		voids:  voids{batches: s.hasInnerBatches()},
 	}
 	v.cells = &cellCheck{s: s, changed: v.changed}
 	cursor := &indexCursor{s: s, add: v.add}
@@ -138,9 +142,9 @@ func (v *verifier) record(pos int64, raw []byte, r *message.Record) error {
 	if err := v.cells.record(pos, raw, r); err != nil {
 		return err
 	}
-	v.r.Records++
+	v.r.Records += int64(r.Count())
 	v.endsLost = false
-	if r.StoreTimestamp < v.last && v.r.Records > 1 {
+	if r.StoreTimestamp < v.last && v.r.Records > int64(r.Count()) {
 		v.at(Note, kindTime, pos, "store time %d is before that of the record before, %d: the clock was set back",
 			r.StoreTimestamp, v.last)
 	}
@@ -148,19 +152,14 @@ func (v *verifier) record(pos int64, raw []byte, r *message.Record) error {
 
 	// Only a record that takes a place in an ordinary queue has an entry to compare.
 	switch {
-	case r.SysFlag.Has(message.FlagInnerBatch):
-		v.at(Note, kindForeign, pos, "an inner batch, whose queue is not checked")
+	case r.SysFlag.InnerBatch() && s.manifest == nil && !s.oursLast:
+		v.at(Note, kindForeign, pos, "an inner batch of Apache, whose queue is not checked")
 	case r.SysFlag.ConsumesOffset() && !nameable(r.Topic, r.QueueID):
 		v.at(Note, kindRecord, pos, "no directory can be named for queue %q/%d: the record is in no queue",
 			r.Topic, r.QueueID)
 	case r.SysFlag.ConsumesOffset() && v.queues.replaced(r):
 	case r.SysFlag.ConsumesOffset():
-		e := format.CQEntry{
-			Offset:   pos,
-			Size:     r.Size,
-			TagsHash: queue.TagsCode(r, r.Properties.Get(message.PropTags), &s.delays),
-		}
-		want, ok, err := v.queues.expect(r, e)
+		want, ok, err := v.queues.expect(r, format.CQEntry{Offset: pos, Size: r.Size}, v.tagsOf(pos, r))
 		if err != nil {
 			return err
 		}
@@ -172,6 +171,21 @@ func (v *verifier) record(pos int64, raw []byte, r *message.Record) error {
 		v.at(Note, kindOffset, pos, "a prepared or rolled-back record has queue offset %d", r.QueueOffset)
 	}
 	return v.index.record(pos, r)
+}
+
+// tagsOf returns the third field of each entry of a record. It also checks the items of an inner batch.
+func (v *verifier) tagsOf(pos int64, r *message.Record) []int64 {
+	if !r.SysFlag.InnerBatch() {
+		v.tags = append(v.tags[:0], queue.TagsCode(r, r.Properties.Get(message.PropTags), &v.s.delays))
+		return v.tags
+	}
+	v.r.InnerBatches++
+	err := v.batch.Open(r)
+	if err != nil {
+		v.at(Fault, kindRecord, pos, "%v", err)
+	}
+	v.tags = queue.MemberTags(v.tags[:0], &v.batch, err == nil)
+	return v.tags
 }
 
 // reportFilled reports the fillers that the walk has passed last.

@@ -19,6 +19,7 @@ import (
 	"rmq/engine/internal/enginetest"
 	"rmq/internal/base/vfs"
 	"rmq/internal/base/vfs/vfstest"
+	"rmq/internal/lab/batches"
 	"rmq/message"
 )
 
@@ -69,6 +70,57 @@ func fill(t testing.TB, s *engine.Store, seed uint64, n int) {
 		_, err = s.Append(t.Context(), rec)
 		require.NoError(t, err)
 	}
+}
+
+// fillBatches appends n inner batches of all forms, with 12 messages each.
+func fillBatches(t testing.TB, s *engine.Store, n int) {
+	t.Helper()
+	host := netip.MustParseAddrPort("10.0.0.2:10911")
+	for i := range n {
+		b := batches.Batch{Form: batches.Form(i) % batches.Forms, First: uint64(s.Appended())}
+		for k := range 12 {
+			b.Add([]byte(b.Key(k)), []string{message.PropTags, fmt.Sprint(k % 3), message.PropKeys, "a b"}[:i%3*2]...)
+		}
+		_, err := s.Append(t.Context(), b.Records(message.Message{Topic: "Topic1", QueueID: int32(i % 2), BornHost: host, StoreHost: host}))
+		require.NoError(t, err)
+	}
+}
+
+// Proves that the tools count, check and hand out each member of an inner batch, and that a repair names those that are lost.
+func TestInnerBatches(t *testing.T) {
+	h := vfstest.NewHeap()
+	s := openEngine(t, small(h, "store"))
+	fillBatches(t, s, 30)
+	require.NoError(t, s.Close())
+	o := Options{FS: h, Dir: "store"}
+	r := verify(t, o)
+	require.Empty(t, lines(r))
+	require.Equal(t, []int64{30, 360, 360}, []int64{r.InnerBatches, r.Records, r.QueueEntries})
+
+	before, live := contents(t, small(h, "store")), map[string]string{}
+	var lost message.Record
+	_, err := mustOpen(t, o).Live(t.Context(), func(m *message.Record) error {
+		live[fmt.Sprintf("%s/%d@%d", m.Topic, m.QueueID, m.QueueOffset)] = string(m.Body)
+		if m.QueueID == 1 && m.QueueOffset == 24 {
+			lost = *m
+		}
+		return nil
+	})
+	require.NoError(t, err)
+	require.Len(t, live, 360)
+	for place, raw := range before {
+		require.Equal(t, body(t, raw), live[place])
+	}
+
+	name, off := logFile(lost.PhysicalOffset + 150)
+	enginetest.Overwrite(t, h, name, off, []byte("wrong"))
+	rep, err := Repair(t.Context(), o, RepairOptions{InPlace: true, Salvage: true})
+	require.NoError(t, err)
+	require.Zero(t, rep.Verified.Faults, lines(rep.Verified))
+	for i := range 12 {
+		delete(before, fmt.Sprint("Topic1/1@", 24+i))
+	}
+	require.Equal(t, before, contents(t, small(h, "store")))
 }
 
 // made is a store of ours with n records, closed.

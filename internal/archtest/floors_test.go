@@ -70,7 +70,7 @@ func brokerComplaint(p, dep string) string {
 }
 
 // testOnly are rooms that no program links.
-var testOnly = []string{"rmq/cmd/internal/helptest", "rmq/engine/internal/enginetest", "rmq/internal/broker/brokertest", "rmq/internal/archtest", "rmq/internal/base/virtualtime", "rmq/internal/server/certs/certtest", "rmq/internal/lab/crashtest", "rmq/internal/lab/labtest", "rmq/internal/lab/sim", "rmq/internal/disk/objectstore/s3test", "rmq/internal/base/vfs/powercut", "rmq/internal/base/vfs/vfstest", "rmq/replication/conformance", "rmq/internal/replica/raftlog/internal/raftlogtest", "rmq/internal/lab/resultstest", "rmq/internal/lab/script", "rmq/internal/lab/virtual", "rmq/internal/lab/migration", "rmq/test"}
+var testOnly = []string{"rmq/cmd/internal/helptest", "rmq/engine/internal/enginetest", "rmq/internal/broker/brokertest", "rmq/internal/archtest", "rmq/internal/base/virtualtime", "rmq/internal/server/certs/certtest", "rmq/internal/lab/batches", "rmq/internal/lab/crashtest", "rmq/internal/lab/labtest", "rmq/internal/lab/sim", "rmq/internal/disk/objectstore/s3test", "rmq/internal/base/vfs/powercut", "rmq/internal/base/vfs/vfstest", "rmq/replication/conformance", "rmq/internal/replica/raftlog/internal/raftlogtest", "rmq/internal/lab/resultstest", "rmq/internal/lab/script", "rmq/internal/lab/virtual", "rmq/internal/lab/migration", "rmq/test"}
 
 // never are packages that must not be reached by any detour, though the floors would allow it.
 var never = map[string][]string{

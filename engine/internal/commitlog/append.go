@@ -18,7 +18,7 @@ type Result struct {
 	QueueOffset int64 // of the (first) record in its consume queue
 	StoreTime   int64 // milliseconds
 	Size        int32 // bytes in the log
-	Count       int32 // records; above one for a message batch
+	Count       int32 // messages; above one for a message batch
 }
 
 // Append is one record, or one message batch, on its way into the log.

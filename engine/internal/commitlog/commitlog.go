@@ -245,7 +245,7 @@ func (l *CommitLog) adopt(tail int64) error {
 	note := func(_ int64, r *message.Record) bool {
 		if r.SysFlag.ConsumesOffset() {
 			q := l.queues.Get(r.Topic, r.QueueID)
-			next[q] = r.QueueOffset + 1
+			next[q] = r.Next()
 		}
 		if !r.IsFiller() {
 			newest = r.StoreTimestamp

@@ -85,6 +85,8 @@ type Options struct {
 	MaxRecordBytes int64
 	// Changing is called before written bytes are overwritten or truncated. An error prevents that.
 	Changing func(from, to int64) error
+	// AllowBatches is called before each inner batch is appended. An error prevents that.
+	AllowBatches func() error
 
 	// Each may be nil.
 	OnFlush  func(FlushEvent)

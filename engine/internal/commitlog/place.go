@@ -1,6 +1,7 @@
 package commitlog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,19 +52,25 @@ func (l *CommitLog) check(a *Append) error {
 	a.head = p
 	a.hash = 0
 	a.Result = Result{Size: int32(size), Count: 1}
-	if p.SysFlag.Has(message.FlagInnerBatch) {
-		return fmt.Errorf("inner batches: %w", disk.ErrUnsupported)
+	if p.SysFlag.Has(message.FlagInnerBatch) && !p.SysFlag.InnerBatch() {
+		return errForeignBatch
 	}
 	if p.SysFlag.ConsumesOffset() {
 		a.hash = l.queues.Hash(p.Topic, p.QueueID)
 	}
 	if a.Batch != nil {
-		a.Result.Count = int32(len(a.Batch.Sizes()))
+		a.Result.Count = int32(a.Batch.Count())
+		if a.Batch.Packed() {
+			return l.o.AllowBatches()
+		}
 		return nil
+	}
+	if a.Result.Count, err = l.countOf(a.Record[:p.Size]); err != nil {
+		return err
 	}
 
 	// The records of a batch get consecutive offsets of one queue and share one acknowledgement.
-	for rest := a.Record[p.Size:]; len(rest) > 0; a.Result.Count++ {
+	for rest := a.Record[p.Size:]; len(rest) > 0; {
 		q, err := message.Peek(rest)
 		if err != nil {
 			return fmt.Errorf("record %d of the batch: %w", a.Result.Count+1, err)
@@ -72,9 +79,32 @@ func (l *CommitLog) check(a *Append) error {
 		if !sameQueue || q.SysFlag.ConsumesOffset() != p.SysFlag.ConsumesOffset() {
 			return fmt.Errorf("record %d of the batch goes to another queue: %w", a.Result.Count+1, disk.ErrUnsupported)
 		}
+		n, err := l.countOf(rest[:q.Size])
+		if err != nil {
+			return err
+		}
+		a.Result.Count += n
 		rest = rest[q.Size:]
 	}
 	return nil
+}
+
+var errForeignBatch = fmt.Errorf("an inner batch that CheckedBatch.Pack has not made: %w", disk.ErrUnsupported)
+
+// countOf returns the number of messages in a record whose lengths are checked.
+func (l *CommitLog) countOf(rec []byte) (int32, error) {
+	if !message.IsInnerBatch(rec) {
+		return 1, nil
+	}
+	var r message.Record
+	var b message.InnerBatch
+	if err := cmp.Or(message.ParseRecord(rec, &r), b.Skim(&r)); err != nil {
+		return 0, fmt.Errorf("%w: %w", err, disk.ErrUnsupported)
+	}
+	if !r.HasChecksum() || r.SysFlag.Transaction() != 0 || b.Len() > message.MaxInnerMessages {
+		return 0, errForeignBatch
+	}
+	return int32(b.Len()), l.o.AllowBatches()
 }
 
 // findQueue finds the queue of a record that has been checked. a.queue may hold a guess.
@@ -178,9 +208,10 @@ func (l *CommitLog) put(a *Append, rec []byte, start int64) (bodies bool) {
 	}
 	copy(rec, a.Record)
 	bodies = true
-	for next := res.QueueOffset; len(rec) > 0; next += step {
+	for next := res.QueueOffset; len(rec) > 0; {
 		n := message.RecordSize(rec)
 		l.o.Stamp(rec[:n], next, start, l.lastTime)
+		next += step * int64(message.Count(rec[:n]))
 		bodies = bodies && message.HasBody(rec[:n])
 		rec = rec[n:]
 		start += int64(n)

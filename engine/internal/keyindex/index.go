@@ -216,10 +216,25 @@ type Keys struct {
 	uniq, keys []byte
 	prefix     int32 // Java's hash of the topic and a '#'
 	hash       int32 // of the first key
+	// batch takes the place of uniq and keys for an inner batch.
+	batch *message.InnerBatch
+}
+
+func (k *Keys) none() bool { return len(k.uniq) == 0 && len(k.keys) == 0 && k.batch == nil }
+
+// OfBatch returns the keys of r, an inner batch that b has open.
+func OfBatch(r *message.Record, b *message.InnerBatch) Keys {
+	return Keys{rec: r, prefix: format.IndexTopicHash(r.Topic), batch: b}
 }
 
 // KeysOf returns the keys of a record for Put. Only the dispatcher calls it.
 func (x *Index) KeysOf(r *message.Record) (k Keys) {
+	if r.SysFlag.InnerBatch() {
+		if b := new(message.InnerBatch); b.Skim(r) == nil {
+			k = OfBatch(r, b)
+		}
+		return k
+	}
 	uniq, keys, _ := r.Properties.Scan()
 	x.Hash(&k, r, uniq, keys)
 	return k
@@ -273,7 +288,7 @@ func (x *Index) Put(items []Keys) error {
 		if x.rebuild != nil {
 			return nil // it will reach the records
 		}
-		if len(it.uniq) == 0 && len(it.keys) == 0 {
+		if it.none() {
 			continue
 		}
 		if err := x.absorb(x.putLocked(it.rec, it)); err != nil {
@@ -288,7 +303,7 @@ func (x *Index) putAgain(r *message.Record) error {
 	k := x.KeysOf(r)
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.rebuild.corrupt != nil || len(k.uniq) == 0 && len(k.keys) == 0 {
+	if x.rebuild.corrupt != nil || k.none() {
 		return nil
 	}
 	return x.absorb(x.putLocked(r, &k))
@@ -320,6 +335,13 @@ func (x *Index) putLocked(r *message.Record, k *Keys) error {
 		return f.put(hash, r.PhysicalOffset, r.StoreTimestamp)
 	}
 
+	if k.batch != nil {
+		for key := range k.batch.IndexKeys() {
+			if err := put(format.IndexKeyHash(k.prefix, key)); err != nil {
+				return err
+			}
+		}
+	}
 	if len(k.uniq) > 0 {
 		if err := put(k.hash); err != nil {
 			return err
@@ -340,7 +362,7 @@ func (x *Index) putLocked(r *message.Record, k *Keys) error {
 // HasKeys reports whether a record is indexed.
 func HasKeys(r *message.Record) bool {
 	uniq, keys, _ := r.Properties.Scan()
-	hasAny := len(uniq) > 0 || len(bytes.Trim(keys, " ")) > 0
+	hasAny := len(uniq) > 0 || len(bytes.Trim(keys, " ")) > 0 || r.SysFlag.InnerBatch()
 	return hasAny && r.SysFlag.Transaction() != message.FlagRollback
 }
 

@@ -4,8 +4,14 @@
 // does not repeat the engine's mistakes. rmq-files.md and consumequeue.md in docs/reference/format describe the files.
 package layout
 
-// Version is the newest format of the files. A store with a plain log still has version 1.
-const Version = 2
+// The formats of the files. A store has the lowest that it needs, so that earlier releases open it for as long as they can.
+const (
+	VersionPlain   = 1
+	VersionFramed  = 2
+	VersionBatches = 3 // the log has had an inner batch
+
+	Version = VersionBatches // the newest
+)
 
 // Names of files.
 const (

@@ -131,11 +131,21 @@ func refuseUnmarked(o *Shape) error {
 func CreateManifest(o *Shape) error {
 	m := o.StoreManifest
 	m.StoreUUID = uuid.NewV4().String()
-	m.FormatVersion = 1
+	m.FormatVersion = max(m.FormatVersion, VersionPlain)
 	if m.Format != "" {
-		m.FormatVersion = Version
+		m.FormatVersion = max(m.FormatVersion, VersionFramed)
 	}
 	return saveManifest(o.FS, o.Dir, &m)
+}
+
+// RaiseManifest gives the manifest the version of o. One that cannot be read is made anew.
+func RaiseManifest(o *Shape) error {
+	m, _ := LoadManifest(o.FS, o.Dir)
+	if m == nil {
+		return CreateManifest(o)
+	}
+	m.FormatVersion = o.FormatVersion
+	return saveManifest(o.FS, o.Dir, m)
 }
 
 // check compares the manifest with the options and reports every difference.
@@ -233,7 +243,7 @@ func OwnDir(root string) string {
 
 // Shape is the options of a store that decide on its files.
 type Shape struct {
-	StoreManifest // without version and UUID
+	StoreManifest // without UUID; the version is the least
 
 	FS                          vfs.FS
 	Dir, CommitLogDir, QueueDir string

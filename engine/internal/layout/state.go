@@ -49,6 +49,7 @@ type StoreState struct {
 	Format         string `json:"format,omitempty"`
 	SegmentBytes   int64  `json:"segmentBytes,omitempty"`
 	QueueFileBytes int64  `json:"queueFileBytes,omitempty"`
+	Batches        bool   `json:"batches,omitempty"` // it has VersionBatches
 }
 
 var errStateDamaged = errors.New("no slot of the state file is whole")

@@ -104,14 +104,14 @@ func IsGap(err error) bool {
 	return ok
 }
 
-// put adds the entry of a record. Only the dispatcher calls it, in log order. When too many entries wait in memory it
-// first writes some to disk, under Table.maint.
+// put adds the entry of a record, and one for each further message of an inner batch, whose tags are in more. Only the dispatcher
+// calls it, in log order. When too many entries wait in memory it first writes some to disk, under Table.maint.
 //
 // put skips a record that the queue has already: one that ends at or below EndPos, as in Apache, or one whose offset
 // is taken (but see beginAgain). A queue without entries begins at the offset of its first
 // record. A gap is a [queueGapError], except while the queues are being rebuilt from the log. Then filler entries
 // close it, so that every later record gets its own offset.
-func (q *ConsumeQueue) put(queueOffset, pos int64, size int32, tags int64) error {
+func (q *ConsumeQueue) put(queueOffset, pos int64, size int32, tags int64, more ...int64) error {
 	if q.t.PendingBytes() >= q.t.relieveAt.Load() {
 		q.t.relieve()
 	}
@@ -119,6 +119,10 @@ func (q *ConsumeQueue) put(queueOffset, pos int64, size int32, tags int64) error
 	q.mu.Lock()
 	end := pos + int64(size)
 	if end <= q.end {
+		// The files of a queue may end inside an inner batch after a power cut.
+		if have := q.mark.Load() - queueOffset; end == q.end && have > 0 && have <= int64(len(more)) {
+			q.addMembers(queueOffset+have, pos, size, more[have-1:])
+		}
 		q.mu.Unlock()
 		return nil
 	}
@@ -134,9 +138,18 @@ func (q *ConsumeQueue) put(queueOffset, pos int64, size int32, tags int64) error
 	}
 	q.add(queueOffset, pos, size, tags)
 	q.end = end
-	q.mark.Advance(queueOffset + 1)
+	q.addMembers(queueOffset+1, pos, size, more)
 	q.mu.Unlock()
 	return nil
+}
+
+// addMembers adds entries of one record from offset n on, and shows all to readers. Called with mu held.
+func (q *ConsumeQueue) addMembers(n, pos int64, size int32, tags []int64) {
+	for _, t := range tags {
+		q.add(n, pos, size, t)
+		n++
+	}
+	q.mark.Advance(n)
 }
 
 // beginAgain drops the entries of q for a new record with offset 0, which ends at end. Apache's broker writes such a
@@ -152,14 +165,14 @@ func (q *ConsumeQueue) beginAgain(end int64) {
 }
 
 // putAfterGap is put for a record after a gap in the log itself: no record has the offsets in between.
-func (q *ConsumeQueue) putAfterGap(queueOffset, pos int64, size int32, tags int64) error {
+func (q *ConsumeQueue) putAfterGap(queueOffset, pos int64, size int32, tags int64, more ...int64) error {
 	q.mu.Lock()
 	closed := q.closeGap(queueOffset)
 	q.mu.Unlock()
 	if !closed {
 		return nil
 	}
-	return q.put(queueOffset, pos, size, tags)
+	return q.put(queueOffset, pos, size, tags, more...)
 }
 
 // add encodes the next entry, whose offset is n, in memory. Readers do not see it yet. Called with mu held, or while

@@ -43,6 +43,34 @@ func (t *Table) EntryOf(pos int64, r *message.Record) format.CQEntry {
 	}
 }
 
+// MemberTags appends the third field of the entries of an inner batch. One that cannot be read keeps its offsets, so that readers
+// meet the corruption.
+func MemberTags(dst []int64, b *message.InnerBatch, readable bool) []int64 {
+	var last []byte
+	var hash int64
+	for i := range b.Len() {
+		if readable {
+			_, _, own := b.Item(i)
+			if tags := own.Get(message.PropTags); string(tags) != string(last) {
+				last, hash = tags, message.TagHash(tags)
+			}
+		}
+		dst = append(dst, hash)
+	}
+	return dst
+}
+
+// claimOf returns the entries of the record at pos.
+func (t *Table) claimOf(pos int64, r *message.Record) *queueClaim {
+	c := &queueClaim{offset: r.QueueOffset, entry: t.EntryOf(pos, r)}
+	if r.SysFlag.InnerBatch() {
+		var b message.InnerBatch
+		tags := MemberTags(nil, &b, b.Skim(r) == nil)
+		c.entry.TagsHash, c.more = tags[0], tags[1:]
+	}
+	return c
+}
+
 // Slot is the place in a queue that a record is read for. Without a queue any record will do.
 type Slot struct {
 	Q      *ConsumeQueue
@@ -59,7 +87,7 @@ func (at Slot) Check(rec *message.Record) error {
 		return nil
 	}
 	sameQueue := rec.QueueID == q.id && string(rec.Topic) == q.topic
-	if sameQueue && rec.QueueOffset == at.Offset && rec.SysFlag.ConsumesOffset() {
+	if sameQueue && rec.QueueOffset <= at.Offset && at.Offset < rec.Next() && rec.SysFlag.ConsumesOffset() {
 		return nil
 	}
 	return fmt.Errorf("%w: offset %d of %s/%d is wanted, it says %d of %q/%d with system flags %#x",
@@ -68,27 +96,45 @@ func (at Slot) Check(rec *message.Record) error {
 
 // Confirms reports whether the log agrees with an entry that has no checksum.
 func (at Slot) Confirms(e format.CQEntry) bool {
-	right, err := at.entryInLog(e)
+	right, err := at.claimInLog(e)
 	if errors.Is(err, disk.ErrOffsetTooSmall) {
 		// The record is gone, so only the queue's first position can contradict the entry.
 		at.Q.mu.Lock()
 		defer at.Q.mu.Unlock()
 		return at.Q.minPos <= e.Offset
 	}
-	return err == nil && right == e
+	return err == nil && right.entryAt(at.Offset) == e
 }
 
-// entryInLog reads the record that e points to. If it is the sound record of the slot, the result is its entry.
-func (at Slot) entryInLog(e format.CQEntry) (format.CQEntry, error) {
+// claimInLog reads the record that e points to. If it is the sound record of the slot, the result has its entries.
+func (at Slot) claimInLog(e format.CQEntry) (c *queueClaim, err error) {
 	if !e.Valid() || e.IsFiller() {
-		return e, ErrNotInLog
+		return nil, ErrNotInLog
 	}
-	err := at.record(e, func(r *message.Record) {
-		if !tagFits(e.TagsHash, r) {
-			e.TagsHash = at.Q.t.EntryOf(e.Offset, r).TagsHash
+	t := at.Q.t
+	cuts := at.Q.snapshot().cuts
+	if b := t.lastBatch.Load(); b != nil && b.q == at.Q && b.cuts == cuts && b.has(at.Offset) && b.entryAt(at.Offset) == e {
+		return b.queueClaim, nil
+	}
+	err = at.record(e, func(r *message.Record) {
+		c = t.claimOf(e.Offset, r)
+		if len(c.more) > 0 {
+			t.lastBatch.Store(&confirmedBatch{c, at.Q, cuts})
+		} else if tagFits(e.TagsHash, r) {
+			c.entry.TagsHash = e.TagsHash
 		}
 	})
-	return e, err
+	if err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// confirmedBatch is an inner batch that the log has. Without it each of its hundreds of entries would read the whole record.
+type confirmedBatch struct {
+	*queueClaim
+	q    *ConsumeQueue
+	cuts int32
 }
 
 // tagFits reports whether tag is right for the due time of r although this store would not write it.

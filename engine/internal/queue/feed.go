@@ -14,6 +14,8 @@ type Item struct {
 	Hash uint64 // of the queue
 	q    *ConsumeQueue
 	Tags int64 // the hash in its queue entry
+	// More has those of the further messages of an inner batch.
+	More []int64
 	// Follows is set if the item before it is of the same queue, as in a message batch. Such a run is applied together.
 	Follows bool
 }
@@ -24,6 +26,7 @@ func (t *Table) Set(it, before *Item, pos int64, r *message.Record, tags []byte)
 	it.Rec = *r
 	it.q = nil
 	it.Hash = 0
+	it.More = nil
 	it.Follows = false
 	if !r.SysFlag.ConsumesOffset() {
 		return
@@ -78,14 +81,15 @@ func (q *ConsumeQueue) enqueue(it *Item, replay *Replay) error {
 		}
 	}
 	if replay != nil {
-		return replay.put(q, queueClaim{r.QueueOffset, format.CQEntry{Offset: it.pos, Size: r.Size, TagsHash: it.Tags}})
+		e := format.CQEntry{Offset: it.pos, Size: r.Size, TagsHash: it.Tags}
+		return replay.put(q, queueClaim{offset: r.QueueOffset, entry: e, more: it.More, sealed: r.HasChecksum()})
 	}
 	if r.QueueOffset == 0 && q.t.o.Plain {
 		q.beginAgain(it.pos + int64(r.Size))
 	}
-	err := q.put(r.QueueOffset, it.pos, r.Size, it.Tags)
+	err := q.put(r.QueueOffset, it.pos, r.Size, it.Tags, it.More...)
 	if IsGap(err) {
-		return q.putAfterGap(r.QueueOffset, it.pos, r.Size, it.Tags)
+		return q.putAfterGap(r.QueueOffset, it.pos, r.Size, it.Tags, it.More...)
 	}
 	return err
 }
@@ -103,7 +107,7 @@ func (q *ConsumeQueue) extend(items []Item) int {
 	for ; n < len(items); n++ {
 		it := &items[n]
 		end := it.pos + int64(it.Rec.Size)
-		if !it.Follows || it.Rec.QueueOffset != next || end <= q.end {
+		if !it.Follows || len(it.More) > 0 || it.Rec.QueueOffset != next || end <= q.end {
 			break
 		}
 		q.add(next, it.pos, it.Rec.Size, it.Tags)

@@ -34,6 +34,7 @@ type queueRebuild struct {
 	log     *frame.Cursor
 	after   int64       // the records of the entries so far end here
 	expired bool        // retention may have taken the records that come next
+	last    *queueClaim // the record of the last entry so far
 	ahead   *queueClaim // the record of the queue that the scan has found last
 	hole    int64       // the first corruption or filler in the log since after, or unknownPos
 	passed  error       // why the scan has passed over corruption since after
@@ -188,29 +189,33 @@ func (b *queueRebuild) derive(ctx context.Context, block queueBlock, stored stor
 
 // entry returns the right entry at offset, where the file has old.
 func (b *queueRebuild) entry(ctx context.Context, offset int64, old format.CQEntry) (format.CQEntry, error) {
-	e, err := old, ErrNotInLog
-	if old.Offset >= b.after {
-		e, err = b.q.Slot(offset).entryInLog(old)
+	if b.last != nil && b.last.has(offset) {
+		return b.last.entryAt(offset), nil
 	}
-	if err == nil {
-		b.log.BytesRead += int(e.Size)
+	var last *queueClaim
+	if old.Offset >= b.after {
+		last, _ = b.q.Slot(offset).claimInLog(old) // without one the scan decides
+	}
+	if last != nil {
+		b.log.BytesRead += int(last.entry.Size)
 	} else {
 		if err := b.scanTo(ctx, offset); err != nil {
-			return e, err
+			return old, err
 		}
 		if b.ahead.offset > offset {
 			return b.withoutRecord(old)
 		}
-		e = b.ahead.entry
+		last = b.ahead
 	}
-	b.continueAt(e.Offset + int64(e.Size))
-	return e, nil
+	b.last = last
+	b.continueAt(last.entry.Offset + int64(last.entry.Size))
+	return last.entryAt(offset), nil
 }
 
 // scanTo reads the log up to the first record of the queue with this offset or a later one, and leaves it in ahead.
 func (b *queueRebuild) scanTo(ctx context.Context, offset int64) error {
 	q := b.q
-	for b.ahead == nil || b.ahead.offset < offset {
+	for b.ahead == nil || b.ahead.offset < offset && !b.ahead.has(offset) {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
@@ -223,13 +228,13 @@ func (b *queueRebuild) scanTo(ctx context.Context, offset int64) error {
 			b.skipMissing()
 		case err != nil:
 		case r == nil:
-			b.ahead = &queueClaim{math.MaxInt64, format.CQEntry{Offset: b.was.end}}
+			b.ahead = &queueClaim{offset: math.MaxInt64, entry: format.CQEntry{Offset: b.was.end}}
 		case r.IsFiller():
 			b.noteHole(pos)
 		case r.QueueID == q.id && string(r.Topic) == q.topic && r.SysFlag.ConsumesOffset():
 			// Older records have no checksum over their offset.
 			if r.QueueOffset < b.was.n {
-				b.ahead = &queueClaim{r.QueueOffset, q.t.EntryOf(pos, r)}
+				b.ahead = q.t.claimOf(pos, r)
 			}
 		}
 		if err != nil && !errors.Is(err, disk.ErrOffsetTooSmall) {

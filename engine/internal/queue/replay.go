@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"slices"
+
 	"rmq/internal/disk/format"
 	"rmq/message"
 )
@@ -9,6 +11,23 @@ import (
 type queueClaim struct {
 	offset int64
 	entry  format.CQEntry
+	more   []int64 // the tags of the further messages of an inner batch
+	sealed bool    // a checksum covers the offset
+}
+
+// count returns the number of offsets that the record takes.
+func (c *queueClaim) count() int64 { return 1 + int64(len(c.more)) }
+
+// has reports whether offset is one of them.
+func (c *queueClaim) has(offset int64) bool { return offset >= c.offset && offset-c.offset < c.count() }
+
+// entryAt returns the entry for such an offset.
+func (c *queueClaim) entryAt(offset int64) format.CQEntry {
+	e := c.entry
+	if offset > c.offset {
+		e.TagsHash = c.more[offset-c.offset-1]
+	}
+	return e
 }
 
 // Replay puts the records that a recovery reads into their queues. It accepts every record that the dispatcher of
@@ -34,6 +53,7 @@ func (r *Replay) put(q *ConsumeQueue, c queueClaim) error {
 		return r.take(q, c)
 	}
 
+	c.more = slices.Clone(c.more)
 	claims = append(claims, c)
 	first, certain := firstOffset(q, claims)
 	if !certain && len(claims) < maxClaims {
@@ -46,9 +66,11 @@ func (r *Replay) put(q *ConsumeQueue, c queueClaim) error {
 	if e := claims[0].entry; certain && first == 0 && claims[0].offset == 0 {
 		q.beginAgain(e.Offset + int64(e.Size))
 	}
+	next := first
 	for i, c := range claims {
-		at := first + int64(i)
-		if certain && c.offset != at && !beforeLoss(q, claims[i:], at) {
+		at := next
+		next += c.count()
+		if certain && c.offset != at && !c.sealed && !beforeLoss(q, claims[i:], at) {
 			q.lose(at, c)
 			continue
 		}
@@ -70,9 +92,9 @@ func beforeLoss(q *ConsumeQueue, claims []queueClaim, at int64) bool {
 // take puts a record at its own offset.
 func (r *Replay) take(q *ConsumeQueue, c queueClaim) error {
 	e := c.entry
-	err := q.put(c.offset, e.Offset, e.Size, e.TagsHash)
+	err := q.put(c.offset, e.Offset, e.Size, e.TagsHash, c.more...)
 	if r.complete && IsGap(err) {
-		err = q.putAfterGap(c.offset, e.Offset, e.Size, e.TagsHash)
+		err = q.putAfterGap(c.offset, e.Offset, e.Size, e.TagsHash, c.more...)
 	}
 	return err
 }
@@ -80,16 +102,15 @@ func (r *Replay) take(q *ConsumeQueue, c queueClaim) error {
 // firstOffset returns the queue offset of the first of claims, which are consecutive records of q. It returns true if
 // two of them agree on that offset, or if one agrees with the end of the queue.
 func firstOffset(q *ConsumeQueue, claims []queueClaim) (int64, bool) {
-	for i, c := range claims {
-		first := c.offset - int64(i)
-		if next := q.Max(); first == next || c.offset == next {
+	var firsts []int64
+	var before int64
+	for _, c := range claims {
+		first := c.offset - before
+		if next := q.Max(); first == next || c.offset == next || slices.Contains(firsts, first) {
 			return first, true
 		}
-		for k, other := range claims[:i] {
-			if other.offset-int64(k) == first {
-				return first, true
-			}
-		}
+		firsts = append(firsts, first)
+		before += c.count()
 	}
 	return 0, false
 }

@@ -63,7 +63,7 @@ func (t *Table) SlotOf(rec *message.Record) (q *ConsumeQueue, vacant bool, err e
 		return q, false, nil
 	case err != nil:
 		return q, false, err
-	case n == 0 || e[0].Offset > rec.PhysicalOffset:
+	case n == 0 || e[0].Offset > rec.PhysicalOffset || rec.Next() > q.Max():
 		return q, false, errOffsetReused
 	}
 	return q, e[0].Offset != rec.PhysicalOffset || e[0].Size != rec.Size, nil
@@ -77,24 +77,30 @@ func (t *Table) RestoreEntry(ctx context.Context, rec *message.Record) error {
 	}
 	t.maint.Lock()
 	defer t.maint.Unlock()
-	if rec.QueueOffset >= q.MemoryFrom() {
+	if rec.Next() > q.MemoryFrom() {
 		if err := t.flushClassicLocked(ctx); err != nil {
 			return err
 		}
 	}
 
+	// An inner batch may have entries in several blocks. The first is written last, because SlotOf looks only at that.
+	c := t.claimOf(rec.PhysicalOffset, rec)
 	b := &queueRebuild{q: q, locked: true, was: q.snapshot()}
-	block := t.blockAt(rec.QueueOffset).below(b.was.base)
-	if rec.QueueOffset >= block.to || rec.QueueOffset < q.Min() {
-		return nil // the queue was truncated or deleted meanwhile
+	for end := rec.Next(); end > rec.QueueOffset && b.unsaved == nil; {
+		block := t.blockAt(end - 1).below(b.was.base)
+		if end > block.to || end <= q.Min() {
+			return nil // the queue was truncated or deleted meanwhile
+		}
+		stored := b.load(block)
+		if stored.err != nil {
+			return stored.err
+		}
+		entries := slices.Clone(stored.entries)
+		for ; end > max(block.from, rec.QueueOffset); end-- {
+			copy(entries[(end-1-block.from)*format.CQEntryBytes:], format.AppendCQEntry(nil, c.entryAt(end-1)))
+		}
+		b.unsure = !stored.trusted
+		b.save(block, stored, entries)
 	}
-	stored := b.load(block)
-	if stored.err != nil {
-		return stored.err
-	}
-	entries := slices.Clone(stored.entries)
-	copy(entries[(rec.QueueOffset-block.from)*format.CQEntryBytes:], format.AppendCQEntry(nil, t.EntryOf(rec.PhysicalOffset, rec)))
-	b.unsure = !stored.trusted
-	b.save(block, stored, entries)
 	return b.unsaved
 }

@@ -65,6 +65,8 @@ type Table struct {
 	recent   recentBlocks
 	Rebuilds atomic.Int64
 
+	lastBatch atomic.Pointer[confirmedBatch] // see claimInLog
+
 	seed   maphash.Seed
 	index  atomic.Pointer[queueIndex]
 	mu     sync.Mutex // leaf: guards changes of index, and the next three fields

@@ -16,6 +16,7 @@ import (
 	"strconv"
 
 	"rmq/engine"
+	"rmq/internal/lab/batches"
 	"rmq/internal/lab/ledger"
 	"rmq/message"
 )
@@ -67,8 +68,12 @@ const Topic = "CrashTest"
 func (s Source) AppendBody(dst []byte, producer uint32, seq uint64) []byte {
 	rng := rand.NewPCG(s.Seed^uint64(producer)<<32, seq)
 	n := 16
-	if s.MaxBody > 16 {
-		n += int(rng.Uint64() % uint64(s.MaxBody-15))
+	most := s.MaxBody
+	if producer&batching != 0 {
+		most = min(most, 100)
+	}
+	if most > 16 {
+		n += int(rng.Uint64() % uint64(most-15))
 	}
 	dst = binary.BigEndian.AppendUint64(dst, uint64(producer))
 	dst = binary.BigEndian.AppendUint64(dst, seq)
@@ -97,6 +102,27 @@ func (s Source) AppendRecord(dst []byte, queue int32, producer uint32, seq uint6
 		Body:       s.AppendBody(nil, producer, seq),
 		Properties: message.AppendProperty(message.Properties(nil), message.PropKeys, key(producer, seq)),
 	})
+}
+
+// batching marks the producer of inner batches. Its bodies are small.
+const batching = 1 << 16
+
+// BatchMessages is the number of messages in a batch of a source.
+const BatchMessages = 7
+
+// InnerBatch returns one record with the messages from seq on, and a function that returns their acks.
+func (s Source) InnerBatch(queue int32, producer uint32, seq uint64) (rec []byte, acks func(engine.Result) []Ack) {
+	producer |= batching
+	b := batches.Batch{Form: batches.Form(seq % uint64(batches.Zstd)), First: uint64(producer)<<40 + seq}
+	for i := range uint64(BatchMessages) {
+		b.Add(s.AppendBody(nil, producer, seq+i), message.PropKeys, key(producer, seq+i))
+	}
+	return b.Records(message.Message{Topic: Topic, QueueID: queue, BornHost: host, StoreHost: host}), func(res engine.Result) (all []Ack) {
+		for i := range int64(BatchMessages) {
+			all = append(all, Ack{producer, queue, seq + uint64(i), res.Pos + i, res.QueueOffset + i})
+		}
+		return all
+	}
 }
 
 // Report is the result of an audit.

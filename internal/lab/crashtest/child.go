@@ -99,9 +99,12 @@ func (c Config) append(ctx context.Context, acks io.Writer) error {
 	g := run.New(ctx, "crash")
 	for p := range c.Producers {
 		g.Go(strconv.Itoa(p), func(ctx context.Context) error {
-			// The two ways to append run side by side, so that a kill can hit either.
-			if p%2 == 0 {
+			// All ways to append run side by side, so that a kill can hit any.
+			switch p % 4 {
+			case 0:
 				return c.single(ctx, s, uint32(p), send)
+			case 2:
+				return c.batches(ctx, s, uint32(p), send)
 			}
 			return c.vectors(ctx, s, uint32(p), send)
 		})
@@ -139,6 +142,25 @@ func (c Config) single(ctx context.Context, s *engine.Store, producer uint32, se
 			Pos:      res.Pos,
 			Offset:   res.QueueOffset,
 		})
+		if err := send(out); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// batches appends one inner batch after the other.
+func (c Config) batches(ctx context.Context, s *engine.Store, producer uint32, send func([]byte) error) error {
+	for seq := c.First; !c.enough(s); seq += BatchMessages {
+		rec, acks := c.Source.InnerBatch(c.queue(seq), producer, seq)
+		res, err := s.Append(ctx, rec)
+		if err != nil {
+			return err
+		}
+		var out []byte
+		for _, a := range acks(res) {
+			out = AppendAck(out, a)
+		}
 		if err := send(out); err != nil {
 			return err
 		}

@@ -26,7 +26,7 @@ func topicRequest(topic string, replace ...string) *codec.Command {
 // What is refused of a topic, with which code and in which words, and that nothing is left of it.
 func TestUpdateTopicRefused(t *testing.T) {
 	p := connect(t, startBroker(t, Options{Settings: settings(t, t.TempDir())}))
-	p.ask(topicRequest("Old", "attributes", "+message.type=FIFO,+queue.type=SimpleCQ"), nil)
+	p.ask(topicRequest("Old", "attributes", "+message.type=FIFO,+cleanup.policy=DELETE"), nil)
 	before := p.b.meta.Topics.DataVersion()
 	for _, tc := range []struct {
 		topic  string
@@ -60,7 +60,7 @@ func TestUpdateTopicRefused(t *testing.T) {
 		{"T", []string{"attributes", "+lite.topic.expiration=soon"}, 1, "not a number"},
 		{"T", []string{"attributes", "+reserve.time=720"}, 1, "above fileReservedTime=72"},
 		{"T", []string{"attributes", "+message.type=a-b"}, 1, "kv string format wrong"},
-		{"Old", []string{"attributes", "+queue.type=SimpleCQ"}, 1, "attempt to update an unchangeable attribute. key: queue.type"},
+		{"Old", []string{"attributes", "+cleanup.policy=DELETE"}, 1, "attempt to update an unchangeable attribute. key: cleanup.policy"},
 		{"Old", []string{"attributes", "-reserve.time"}, 1, "attempt to delete a nonexistent key: reserve.time"},
 		{"Old", []string{"attributes", "+message.type=FIFO,-message.type"}, 1, "alter duplication key. key: message.type"},
 	} {
@@ -91,9 +91,8 @@ func TestUpdateTopic(t *testing.T) {
 	require.Equal(t, map[string]string{"message.type": "DELAY"}, c.Attributes)
 	require.False(t, c.Order)
 
-	// The benchmark of OpenMessaging asks for a queue type whose difference is within Apache's store.
 	p.ask(topicRequest("Batches", "attributes", "+queue.type=BatchCQ"), nil)
-	require.Equal(t, map[string]string{"queue.type": "SimpleCQ"}, p.b.meta.Topics.Get("Batches").Attributes)
+	require.Equal(t, map[string]string{"queue.type": "BatchCQ"}, p.b.meta.Topics.Get("Batches").Attributes)
 
 	require.Contains(t, p.refused(request(codec.RequestGetTopicConfig, "topic", "Nope"), protocol.ResponseTopicNotExist), "No topic in this broker. topic: Nope")
 

@@ -395,7 +395,8 @@ func TestDrillMix(t *testing.T) {
 }
 
 func (x *mix) live() {
-	x.start(append(slices.Clone(askOften), "--transaction-time-out=3000", "--mapped-file-size-commit-log=1048576", "--enable-property-filter=true")...)
+	x.start(append(slices.Clone(askOften), "--transaction-time-out=3000", "--mapped-file-size-commit-log=1048576", "--enable-property-filter=true",
+		"--default-topic-queue-type=BatchCQ")...)
 	for _, topic := range []string{lineTopic, workTopic, timedTopic, sqlTopic, batchTopic, askTopic, "Books"} {
 		labtest.Eventually(x, time.Minute, "the topic is made", func() bool { return tryCreateTopic(x, x.cl, x.awaitLeader(), topic, queuesOfTrial) == nil })
 		createGroup(x, x.cl, x.awaitLeader(), "of"+topic)

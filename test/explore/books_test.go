@@ -88,10 +88,16 @@ func (b *books) enter(e *entry) {
 	}
 }
 
-// answer notes what the client was told.
-func (b *books) answer(e *entry, resp *codec.Command, err error) {
+// answer notes what the client was told of the messages of a request.
+func (b *books) answer(resp *codec.Command, err error, all ...*entry) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	for i, e := range all {
+		b.answerOne(e, i, resp, err)
+	}
+}
+
+func (b *books) answerOne(e *entry, index int, resp *codec.Command, err error) {
 	e.at = time.Now()
 	switch {
 	case err != nil:
@@ -111,7 +117,8 @@ func (b *books) answer(e *entry, resp *codec.Command, err error) {
 	if e.told < alone {
 		return
 	}
-	if at, err := message.ParseID(resp.GetString("msgId")); err == nil {
+	ids := strings.Split(resp.GetString("msgId"), ",") // one for an inner batch
+	if at, err := message.ParseID(ids[min(index, len(ids)-1)]); err == nil {
 		e.pos = at.Pos
 	}
 }

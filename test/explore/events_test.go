@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"rmq/internal/base/run"
+	"rmq/internal/lab/batches"
 	"rmq/internal/wire/codec"
 	"rmq/message"
 	"rmq/remoting/protocol"
@@ -29,7 +30,11 @@ type event struct {
 var all = []event{
 	{"send", noLeader, func(w *world) error {
 		for i := range 4 {
-			w.send("plain", i%queues, 0, nil)
+			if w.set.batch && i > 0 {
+				w.sendBatch("plain", i%queues)
+			} else {
+				w.send("plain", i%queues, 0, nil)
+			}
 		}
 		return nil
 	}},
@@ -193,8 +198,26 @@ func (w *world) send(kind string, queue int, wait time.Duration, props []string)
 		return e
 	}
 	resp, err := w.clients.Call(leader, sendRequest(topic, queue, e.body, 0, props))
-	w.books.answer(e, resp, err)
+	w.books.answer(resp, err, e)
 	return e
+}
+
+// sendBatch sends four messages in one request, and notes the response for each.
+func (w *world) sendBatch(kind string, queue int) {
+	leader := w.leader()
+	if leader == nil {
+		return
+	}
+	n := w.batches.Add(1)
+	b := batches.Batch{Form: batches.Form(n % uint64(batches.Zstd)), First: 4 * n}
+	var all [4]*entry
+	for i := range all {
+		all[i] = &entry{kind: kind, queue: queue, by: leader, due: time.Now()}
+		w.books.enter(all[i])
+		b.Add([]byte(all[i].body))
+	}
+	resp, err := w.clients.Call(leader, b.Request(sendRequest(topic, queue, "", 0, nil)))
+	w.books.answer(resp, err, all[:]...)
 }
 
 // transaction sends half a message and ends it.
@@ -206,7 +229,7 @@ func (w *world) transaction(outcome message.SysFlag) {
 		return
 	}
 	resp, err := w.clients.Call(leader, sendRequest(topic, 0, e.body, message.FlagPrepared, []string{"TRAN_MSG", "true", "PGROUP", "PG", "UNIQ_KEY", e.body}))
-	w.books.answer(e, resp, err)
+	w.books.answer(resp, err, e)
 	if e.told < alone {
 		return
 	}
@@ -265,8 +288,14 @@ func (a *actor) stop() {
 	}
 }
 
-// produce sends ten messages a second.
+// produce sends ten messages a second, singly or in batches.
 func (w *world) produce(ctx context.Context) {
+	if w.set.batch {
+		for range run.Ticks(ctx, 400*time.Millisecond) {
+			w.sendBatch("load", 1)
+		}
+		return
+	}
 	for range run.Ticks(ctx, 100*time.Millisecond) {
 		w.send("load", 1, 0, nil)
 	}

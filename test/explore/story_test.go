@@ -180,7 +180,7 @@ func (s story) shrink(t *testing.T, log string, err error) (story, string, error
 	}
 	for _, off := range []func(*switches){
 		func(x *switches) { x.load = false }, func(x *switches) { x.slow = false }, func(x *switches) { x.small = false }, func(x *switches) { x.calm = true },
-		func(x *switches) { x.tier = false },
+		func(x *switches) { x.tier = false }, func(x *switches) { x.batch = false },
 	} {
 		c := s
 		off(&c.set)

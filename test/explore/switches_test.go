@@ -36,12 +36,13 @@ type switches struct {
 	slow     bool // each sync of a drive takes 30 ms
 	load     bool // a producer goes on sending
 	tier     bool // the log goes into a bucket, and soon leaves the disks
+	batch    bool // producers also send batches, to a topic with queue.type=BatchCQ
 }
 
 // values returns s as numbers, for covering pairs of them.
 func (s switches) values() []int {
 	v := []int{int(s.topology)}
-	for _, on := range []bool{s.sync, s.calm, s.small, s.slow, s.load, s.tier} {
+	for _, on := range []bool{s.sync, s.calm, s.small, s.slow, s.load, s.tier, s.batch} {
 		n := 0
 		if on {
 			n = 1
@@ -56,7 +57,7 @@ func (s switches) String() string {
 	for _, w := range []struct {
 		name string
 		on   bool
-	}{{"sync", s.sync}, {"calm", s.calm}, {"small", s.small}, {"slow", s.slow}, {"load", s.load}, {"tier", s.tier}} {
+	}{{"sync", s.sync}, {"calm", s.calm}, {"small", s.small}, {"slow", s.slow}, {"load", s.load}, {"tier", s.tier}, {"batch", s.batch}} {
 		if w.on {
 			words = append(words, w.name)
 		}
@@ -71,12 +72,12 @@ func parseSwitches(text string) (switches, error) {
 			return s, nil
 		}
 	}
-	return switches{}, fmt.Errorf("switches %q: the first is single, async, dual, raft or failover, then any of +sync+calm+small+slow+load+tier in this order", text)
+	return switches{}, fmt.Errorf("switches %q: the first is single, async, dual, raft or failover, then any of +sync+calm+small+slow+load+tier+batch in this order", text)
 }
 
 func allSwitches() (all []switches) {
-	for i := range int(topologies) << 6 {
-		all = append(all, switches{topology(i >> 6), i&32 != 0, i&16 != 0, i&8 != 0, i&4 != 0, i&2 != 0, i&1 != 0})
+	for i := range int(topologies) << 7 {
+		all = append(all, switches{topology(i >> 7), i&64 != 0, i&32 != 0, i&16 != 0, i&8 != 0, i&4 != 0, i&2 != 0, i&1 != 0})
 	}
 	return all
 }

@@ -45,7 +45,8 @@ type world struct {
 	stays    actor          // a consumer
 	pops     *poppers
 	bucket   bucket
-	apart    bool // see setApart
+	apart    bool          // see setApart
+	batches  atomic.Uint64 // sent so far
 }
 
 // machine is a node with its drive, which outlives its processes.
@@ -97,6 +98,9 @@ func (s switches) spec() sim.Spec {
 	}
 	if s.small {
 		conf["mappedFileSizeCommitLog"] = "65536"
+	}
+	if s.batch {
+		conf["defaultTopicQueueType"] = "BatchCQ"
 	}
 	if s.tier {
 		maps.Copy(conf, tierKeys)

@@ -250,6 +250,12 @@ func startLoad(n *node, seed uint64, stop chan struct{}) *load {
 				if err != nil {
 					panic(err)
 				}
+				acks := func(res engine.Result) []crashtest.Ack {
+					return []crashtest.Ack{{Producer: producer, Queue: queue, Seq: seq, Pos: res.Pos, Offset: res.QueueOffset}}
+				}
+				if producer == 3 {
+					rec, acks = l.src.InnerBatch(queue, producer, seq*crashtest.BatchMessages)
+				}
 				ctx, cancel := context.WithTimeout(context.Background(), soon)
 				res, err := s.Append(ctx, rec)
 				cancel()
@@ -260,7 +266,7 @@ func startLoad(n *node, seed uint64, stop chan struct{}) *load {
 				case <-stop: // the image may be older than this ack
 				default:
 					l.mu.Lock()
-					l.acks = append(l.acks, crashtest.Ack{Producer: producer, Queue: queue, Seq: seq, Pos: res.Pos, Offset: res.QueueOffset})
+					l.acks = append(l.acks, acks(res)...)
 					l.mu.Unlock()
 				}
 			}

@@ -21,6 +21,7 @@ type replica struct {
 	client string // where clients reach it
 	addr   string // its replication port; for an Apache slave, the remote address
 
+	batches   bool // it reads inner batches
 	forgotten bool // an operator has removed it on purpose; its position still counts for expendable
 
 	conn     *peerConn // nil: not connected
@@ -476,4 +477,16 @@ func (g *GroupTransfer) peers() []replication.Peer {
 		return cmp.Compare(a.ID, b.ID)
 	})
 	return all
+}
+
+// OldReplica names a slave that cannot read inner batches, or returns "".
+func (s *Service) OldReplica() string {
+	s.transfer.mu.Lock()
+	defer s.transfer.mu.Unlock()
+	for _, r := range s.transfer.replicas {
+		if !r.batches && !r.forgotten && !r.heard.IsZero() {
+			return r.id
+		}
+	}
+	return ""
 }

@@ -172,6 +172,10 @@ func (s *Service) meet(ctx context.Context, c *peerConn, h Header, peer side) er
 		c.refuse(version.TooOld(peer.ID))
 		return errors.New(version.TooOld(peer.ID))
 	}
+	if h.Type == FrameHello && !peer.Batches && s.HasInnerBatches() {
+		c.refuse(version.NoBatches(peer.ID))
+		return errors.New(version.NoBatches(peer.ID))
+	}
 	// A peer with a newer epoch ends the start-up wait at once: this node will follow. All others wait for its end.
 	if h.Type == FrameHello && peer.Epochs.Last() <= s.epochs.Load().Last() {
 		if err := s.reportAndWait(ctx, peer); err != nil {
@@ -345,6 +349,7 @@ func (s *Service) replicate(ctx context.Context, c *peerConn, peer side, pos int
 			r.written = pos
 			r.client = peer.Client
 			r.addr = peer.Listen
+			r.batches = peer.Batches
 		})
 	}
 	if err := s.noteSlave(c, &peer.Hello, connect); err != nil {
@@ -439,6 +444,10 @@ func (s *Service) send(ctx context.Context, c *peerConn, pos int64) error {
 		r, err := s.readVerified(ctx, pos, int(limit), engine.UptoWritten)
 		if err != nil {
 			return err
+		}
+		if !c.pair.peer.Batches && s.HasInnerBatches() { // it has attached at the same moment as the first one came
+			r.Release()
+			return errors.New(version.NoBatches(c.pair.peer.ID))
 		}
 		n := len(r.Bytes)
 		behind := r.Cold

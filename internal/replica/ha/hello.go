@@ -30,6 +30,8 @@ type Hello struct {
 	Formers []string `json:"formers,omitempty"`
 	// Tables is always set: a node of 1.0 would take its absence for an older release, and send metadata as documents.
 	Tables bool `json:"tables,omitempty"`
+	// Batches is set by a node that reads inner batches, as all do from 1.1 on.
+	Batches bool `json:"batches,omitempty"`
 	// Users is the result of Options.Users at the side that has dialled, unless that requires keys.
 	Users string `json:"users,omitempty"`
 	// Pair is set by a node that dials, and by a master with automatic failover.

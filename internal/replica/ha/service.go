@@ -614,6 +614,7 @@ func (s *Service) hello(ctx context.Context) (Hello, error) {
 	h.Leader = s.master
 	h.LeaderClient = s.mClient
 	h.Tables = true
+	h.Batches = true
 	h.Successor = s.rec.Successor
 	if st := s.state(); s.Role() == replication.Follower && st.Rules && st.Session == nil {
 		h.Leader = "" // it waits

@@ -3,6 +3,7 @@ package ha
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -13,6 +14,7 @@ import (
 
 	"rmq/engine"
 	"rmq/internal/base/run"
+	"rmq/internal/base/version"
 	"rmq/replication"
 )
 
@@ -42,6 +44,8 @@ func (s *Service) serveStock(
 			"name its address in haStockPeers if it is a slave of yours")
 	case s.Role() != replication.Leader:
 		return refused("this node does not lead", "point the slave's haMasterAddress at the master")
+	case s.HasInnerBatches():
+		return refused("this log has had inner batches (queue.type=BatchCQ)", "replace it with a slave of rmq")
 	case end < 0 || end > s.Written():
 		return refused(fmt.Sprintf("it reports a log up to %d, this one ends at %d", end, s.Written()),
 			"it is not a copy of this log, or is ahead of it: "+
@@ -136,6 +140,10 @@ func (s *Service) sendStock(ctx context.Context, c *peerConn, pos int64) error {
 		r, err := s.readVerified(ctx, pos, s.o.StockBatch, engine.UptoFlushed)
 		if err != nil {
 			return err
+		}
+		if s.HasInnerBatches() { // it has attached at the same moment as the first one came
+			r.Release()
+			return errors.New(version.NoBatches(c.replica.id))
 		}
 		n := len(r.Bytes)
 		if err := s.pace.take(ctx, n); err != nil {

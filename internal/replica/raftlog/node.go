@@ -352,6 +352,7 @@ func (n *Node) listen(ctx context.Context, opened <-chan struct{}) (err error) {
 		SegmentBytes: store.SegmentBytes,
 		Format:       storage.FrameVersion,
 		Log:          logFrames{n},
+		HasBatches:   func() bool { return n.HasInnerBatches() }, // the store is not open yet
 		Listener:     n.o.Listener,
 		Secure:       n.o.Secure,
 		Admit:        n.o.Admit,
@@ -531,6 +532,16 @@ func (n *Node) Status() replication.Status {
 		st.Why = ""
 	}
 	return st
+}
+
+// OldReplica names a member that is not known to read inner batches, or returns "".
+func (n *Node) OldReplica() string {
+	for _, s := range n.members.Servers() {
+		if string(s.ID) != n.net.Self() && !n.net.Peer(s.ID, s.Address).Batches.Load() {
+			return string(s.ID)
+		}
+	}
+	return ""
 }
 
 // peerStatus returns the state of the other members, as the leader has it.

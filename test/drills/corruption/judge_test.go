@@ -92,7 +92,17 @@ func (x *run) findDoomed(files store, blows []*blow) {
 		if r.doomed {
 			x.note("no sound copy of %s/%d@%d at %d, %d bytes: %.7q", r.topic, r.queue, r.offset, r.pos, len(r.bytes), r.body)
 		}
-		if e := x.book.find(&message.Record{Body: r.body}); e != nil && bytes.Equal(r.body, e.body()) {
+		bodies := [][]byte{r.body}
+		if message.IsInnerBatch(r.bytes) {
+			for body := range message.BatchItems(r.body) {
+				bodies = append(bodies, body)
+			}
+		}
+		for _, body := range bodies {
+			e := x.book.find(&message.Record{Body: body})
+			if e == nil || !bytes.Equal(body, e.body()) {
+				continue
+			}
 			// A check has renewed the half message, and gives its producer the new place.
 			if e.Transaction == ledger.Open && x.doomed[e.ID] != nil {
 				e.pos, e.offset = r.pos, r.offset

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"rmq/internal/lab/batches"
 	"rmq/internal/lab/ledger"
 	"rmq/internal/wire/codec"
 	"rmq/message"
@@ -86,6 +87,7 @@ func (x *run) createMetadata() {
 		x.createTopic(name, "")
 	}
 	x.createTopic(liteTopic, "+message.type=LITE")
+	x.createTopic(plainTopic, "+queue.type=BatchCQ")
 	for _, name := range []string{pullGroup, popGroup, "Gone"} {
 		x.createGroup(name, "")
 	}
@@ -147,8 +149,48 @@ func (x *run) commit() {
 // round stores less than a segment.
 func (x *run) round() {
 	x.storeEachKind(100 * time.Millisecond)
-	for range 45 {
-		x.send(plainTopic, 0)
+	for range 5 {
+		for range 4 {
+			x.send(plainTopic, 0)
+		}
+		x.sendBatch()
+	}
+}
+
+// sendBatch stores five messages of plainTopic in an inner batch.
+func (x *run) sendBatch() {
+	x.until("a batch", func() error {
+		first := len(x.book.entries)
+		b := batches.Batch{First: uint64(first)}
+		for n := first; n < first+5; n++ {
+			e := entry{topic: plainTopic, tag: tags[n%len(tags)]}
+			e.ID = fmt.Sprintf("m%06d", n)
+			b.Add(e.body(), "TAGS", e.tag, "KEYS", "k"+e.ID)
+			x.book.entries = append(x.book.entries, e)
+		}
+		resp, err := x.call(x.lead, codec.RequestSendBatchMessage, b.Request(new(codec.Command)).Body, "a", "PG", "b", plainTopic, "c", "TBW102",
+			"d", 1, "e", 0, "f", 0, "g", time.Now().UnixMilli(), "h", 0, "i", "", "j", 0, "m", true)
+		if err != nil {
+			x.followLead()
+			return err
+		}
+		for i := range 5 {
+			x.book.entries[first+i].acknowledged(resp, i)
+		}
+		return nil
+	})
+}
+
+// acknowledged notes the place of a message, which has this index in its request.
+func (e *entry) acknowledged(resp *codec.Command, index int) {
+	id, err := message.ParseID(strings.Split(resp.GetString("msgId"), ",")[index])
+	must(err)
+	first, err := strconv.ParseInt(resp.GetString("queueOffset"), 10, 64)
+	must(err)
+	e.pos, e.offset = id.Pos, first+int64(index)
+	e.Response = ledger.Acknowledged
+	if e.topic == plainTopic {
+		e.Place = ledger.Place{Queue: e.topic, Offset: e.offset, Pos: e.pos}
 	}
 }
 
@@ -208,15 +250,7 @@ func (x *run) send(topic string, flag message.SysFlag, props ...string) (e *entr
 			x.followLead()
 			return err
 		}
-		id, err := message.ParseID(resp.GetString("msgId"))
-		must(err)
-		e.pos = id.Pos
-		e.offset, err = strconv.ParseInt(resp.GetString("queueOffset"), 10, 64)
-		must(err)
-		e.Response = ledger.Acknowledged
-		if topic == plainTopic {
-			e.Place = ledger.Place{Queue: topic, Offset: e.offset, Pos: e.pos}
-		}
+		e.acknowledged(resp, 0)
 		return nil
 	})
 	return e

@@ -163,11 +163,23 @@ func (b *Inbox) Bodies() (out []string) {
 // Produce sends the messages from m0000 on that have these numbers, with the tags t0 and t1 in turn, and returns their bodies.
 func Produce(t *testing.T, p *client.Producer, topic string, from, to int, opts ...client.SendOption) (want []string) {
 	t.Helper()
+	var all []*client.Message
 	for i := from; i < to; i++ {
-		body := fmt.Sprintf("m%04d", i)
-		_, err := p.Send(t.Context(), &client.Message{Topic: topic, Body: []byte(body), Tags: fmt.Sprintf("t%d", i%2)}, opts...)
+		want = append(want, fmt.Sprintf("m%04d", i))
+		all = append(all, &client.Message{Topic: topic, Body: []byte(want[i-from]), Tags: fmt.Sprintf("t%d", i%2)})
+	}
+	for len(all) > 0 {
+		// Every fifth request is a batch.
+		n := 1
+		var err error
+		if len(all)%10 == 6 {
+			n = 6
+			_, err = p.SendBatch(t.Context(), all[:n], opts...)
+		} else {
+			_, err = p.Send(t.Context(), all[0], opts...)
+		}
 		require.NoError(t, err)
-		want = append(want, body)
+		all = all[n:]
 	}
 	return want
 }

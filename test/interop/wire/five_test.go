@@ -187,7 +187,7 @@ func apacheServer5(t *testing.T) *server5 {
 	proxy := write(t, "proxy.json", fmt.Sprintf(`{"rocketMQClusterName":"DefaultCluster","namesrvAddr":%q,"localServeAddr":"127.0.0.1","grpcServerPort":%d,"remotingListenPort":%d}`, ns.addr, grpc, grpc+1))
 	s := &server5{
 		namesrv: ns.addr, endpoints: "127.0.0.1:" + strconv.Itoa(grpc), admin: newClient(t, ns.addr).Admin(), broker: "127.0.0.1:" + strconv.Itoa(port),
-		lacks: []string{"sessions", "takeover", // it has lite topics only where proxy and broker are apart
+		lacks: []string{"batches", "sessions", "takeover", // it has lite topics only where proxy and broker are apart
 			"restart"}, // it takes minutes to start
 	}
 	jvm := []string{"-Drocketmq.home.dir=" + dir, "-XX:MaxDirectMemorySize=512m", "--add-opens", "java.base/java.lang=ALL-UNNAMED", "--add-opens", "java.base/java.util=ALL-UNNAMED"}
@@ -308,6 +308,7 @@ var features5 = []struct {
 	play func(t *testing.T, s *server5, p *program)
 }{
 	{"normal", normal5},
+	{"batches", batches5},
 	{"invisible", invisible5},
 	{"changed", changed5},
 	{"ordered", ordered5},

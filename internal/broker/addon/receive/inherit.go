@@ -294,7 +294,7 @@ func (h *Inheritance) original(topic string, retry *message.Record) (id int32, o
 			same := string(m.Topic) == topic && bytes.Equal(m.Properties.Get(message.PropUniqKey), key) && bytes.Equal(m.Body, retry.Body)
 			// The index also has the messages of an earlier topic of this name.
 			entries, _ := h.Svc.store.Backend.Entries(topic, m.QueueID, m.QueueOffset, 1)
-			if same && len(entries) == 1 && entries[0].Offset == pos {
+			if same && len(entries) == 1 && entries[0].Offset <= pos && pos-entries[0].Offset < int64(entries[0].Size) {
 				id = m.QueueID
 				offset = m.QueueOffset
 				ok = true

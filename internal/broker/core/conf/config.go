@@ -60,6 +60,7 @@ type Config struct {
 
 	// Topics and groups.
 	DefaultTopicQueueNums int    `prop:"defaultTopicQueueNums,important,live,min=1,max=65536"`
+	DefaultQueueType      string `prop:"defaultTopicQueueType,live,oneof=SimpleCQ|BatchCQ"`
 	AutoCreateTopic       bool   `prop:"autoCreateTopicEnable,important,live"`
 	AutoCreateGroup       bool   `prop:"autoCreateSubscriptionGroup,important,live"`
 	ClusterTopic          bool   `prop:"clusterTopicEnable"` // a topic named after the cluster

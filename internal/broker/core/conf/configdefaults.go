@@ -7,6 +7,7 @@ import (
 	"rmq/internal/server/daemon"
 	"rmq/internal/wire/codec"
 	"rmq/message"
+	"rmq/remoting/protocol"
 )
 
 // DefaultConfig returns the defaults, except for those that depend on the host. They are in the order of the fields.
@@ -35,6 +36,7 @@ func DefaultConfig() Config {
 
 		// Topics and groups.
 		DefaultTopicQueueNums: 8,
+		DefaultQueueType:      protocol.SimpleQueue,
 		AutoCreateTopic:       true,
 		AutoCreateGroup:       true,
 		ClusterTopic:          true,

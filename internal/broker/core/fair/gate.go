@@ -31,6 +31,8 @@ const (
 	// Group commit needs more of them: up to groupBatches are admitted beyond the window, within groupBytes.
 	groupBatches = 6
 	groupBytes   = 4 << 20
+	// shortBatchBytes is the size that bulk producers are asked to keep to during short turns.
+	shortBatchBytes = 128 << 10
 
 	// Patience bounds a wait at the gate. Beyond it the store has stalled, and clients need a response more than a
 	// short queue.
@@ -57,6 +59,8 @@ type Ticket struct {
 
 	Heavy  bool // its sender has much in flight
 	Modest bool // its sender has had little in flight for a while
+	// BatchBytes is the size that the next batches of its sender should keep to; 0: any.
+	BatchBytes int32
 }
 
 // Valid reports whether the ticket comes from a gate.
@@ -74,6 +78,7 @@ type Gate struct {
 	line    line
 	probing bool // a batch that had to wait for an empty store is alone in it
 	open    bool // patience has run out, and no batch has ended since
+	alone   bool // no batch waits for a sync or a replica, see SetGrouping
 	spare   []*waiter
 }
 
@@ -98,6 +103,16 @@ func (l *line) Pop() any {
 	*l = slices.Delete(*l, last, last+1)
 	return w
 }
+
+// SetGrouping sets whether batches wait for a sync or a replica, as a new gate assumes. If not, they gain nothing from each other.
+// The gate then has short turns while a low-rate producer is there: it admits only [minBatches], and asks for small ones.
+func (g *Gate) SetGrouping(on bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.alone = !on
+}
+
+func (g *Gate) shortTurns(now time.Duration) bool { return g.alone && g.window.isTight(now) }
 
 // Count adds to the sends and bytes that s has in the broker, admitted or not. They are negative when they end.
 func (g *Gate) Count(s *Sender, sends, bytes int64) {
@@ -141,6 +156,9 @@ func (g *Gate) try(s *Sender, bytes int64, now time.Duration) (Ticket, bool) {
 	small := bytes <= min(max(smallBytes/max(g.active.Load(), 1), minSmallBytes), maxLightBytes)
 	if t.Modest = s.modesty.add(bytes, inFlight, small, now); t.Modest {
 		g.window.tighten(now)
+	}
+	if g.shortTurns(now) {
+		t.BatchBytes = shortBatchBytes
 	}
 	if t.Modest || small && inFlight <= maxLightBytes {
 		s.admitted = inFlight
@@ -199,6 +217,8 @@ func (g *Gate) fits(bytes int64, now time.Duration) bool {
 		return true
 	case g.probing || g.window.probeDue(now):
 		return false
+	case g.shortTurns(now):
+		return g.batches < minBatches
 	}
 	total := g.bytes + bytes
 	fits := g.batches < minBatches || g.batches < groupBatches && total <= groupBytes || total <= g.window.bytes(now)

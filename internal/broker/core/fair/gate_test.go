@@ -281,3 +281,22 @@ func TestRoundTripOfLargeBatch(t *testing.T) {
 	w.measure(&Ticket{bytes: 1<<20 + smallBatchBytes}, 15*time.Millisecond)
 	require.InDelta(t, 5*time.Millisecond, w.roundTrip(), float64(time.Microsecond))
 }
+
+// Proves that bulk gets short turns only while a low-rate producer is there, and only where batches wait for no sync.
+func TestShortTurns(t *testing.T) {
+	for _, grouping := range []bool{true, false} {
+		m := &model{bytesPerSecond: 100 << 20}
+		m.gate.SetGrouping(grouping)
+		m.run(t, func() { m.send(1<<10, 20*time.Millisecond) })
+
+		var bulk Sender
+		admitted := 0
+		ticket := m.gate.Wait(&bulk, 256<<10, modelTime, modelTime)
+		for admitted++; m.gate.fits(256<<10, modelTime); admitted++ {
+			m.gate.Wait(&bulk, 256<<10, modelTime, modelTime)
+		}
+		require.Equal(t, !grouping, admitted == minBatches, admitted)
+		require.Equal(t, !grouping, ticket.BatchBytes == shortBatchBytes)
+		require.False(t, m.gate.shortTurns(modelTime+time.Minute))
+	}
+}

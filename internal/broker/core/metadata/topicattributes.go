@@ -8,7 +8,9 @@ import (
 	"strconv"
 	"strings"
 
+	"rmq/internal/broker/core/names"
 	"rmq/internal/server/quota"
+	"rmq/internal/wire/acl"
 	"rmq/remoting/protocol"
 )
 
@@ -56,8 +58,9 @@ const maxLiteExpiration = 30 * 24 * 60
 // topicAttributes has the attributes of Apache 5.x. The checks refuse a value that needs a kind of store which this
 // broker lacks, so that no attribute is accepted and then ignored.
 var topicAttributes = map[string]topicAttribute{
-	"queue.type": {
-		check: oneOf(nil, "SimpleCQ"),
+	protocol.AttrQueueType: {
+		mutable: true,
+		check:   oneOf(nil, protocol.SimpleQueue, protocol.BatchQueue),
 	},
 	"cleanup.policy": {
 		check: oneOf(map[string]string{"COMPACTION": "this broker deletes by age only"}, "DELETE"),
@@ -118,10 +121,6 @@ func AlterAttributes(now, changes map[string]string) (map[string]string, error) 
 			delete(next, key)
 			continue
 		}
-		if key == "queue.type" && value == "BatchCQ" {
-			// Apache indexes batches differently in such a queue. Clients see no difference.
-			value = "SimpleCQ"
-		}
 		if err := a.check(value); err != nil {
 			return nil, fmt.Errorf("attribute %s: %w", key, err)
 		}
@@ -133,4 +132,24 @@ func AlterAttributes(now, changes map[string]string) (map[string]string, error) 
 func numeric(s string) bool {
 	_, err := strconv.ParseInt(s, 10, 64)
 	return err == nil
+}
+
+// StoresBatches reports whether the batches of a topic become inner batches. Retries and lite topics are read one by one.
+func StoresBatches(c *protocol.TopicConfig) bool {
+	return c.Attributes[protocol.AttrQueueType] == protocol.BatchQueue && mayStoreBatches(c)
+}
+
+func mayStoreBatches(c *protocol.TopicConfig) bool {
+	return c.MessageType() != protocol.TypeLite && !names.IsOfGroup(c.TopicName) && !acl.IsShared(c.TopicName)
+}
+
+// SetQueueType gives a new topic the type of defaultTopicQueueType, unless it has one.
+func (m *TopicConfigManager) SetQueueType(c *protocol.TopicConfig) {
+	if m.conf().DefaultQueueType != protocol.BatchQueue || c.Attributes[protocol.AttrQueueType] != "" || !mayStoreBatches(c) {
+		return
+	}
+	if c.Attributes == nil {
+		c.Attributes = map[string]string{}
+	}
+	c.Attributes[protocol.AttrQueueType] = protocol.BatchQueue
 }

@@ -342,6 +342,7 @@ func (m *TopicConfigManager) fromTemplate(
 	if unit {
 		c.TopicSysFlag = names.TopicFlagUnit
 	}
+	m.SetQueueType(c)
 	return c
 }
 

@@ -52,6 +52,7 @@ type Backend interface {
 	Appended() int64
 	Recovery() engine.RecoveryReport
 	Refusal() error
+	HasInnerBatches() bool
 
 	End() engine.LogPoint
 	QueuesOf(topic string) (next map[int32]int64, hasMessages bool)
@@ -71,6 +72,8 @@ type Store struct {
 	Tier Tier // nil without a bucket
 	// TakesBatches is set if Backend passes each append to its engine before SubmitFront returns, and reads no records.
 	TakesBatches bool
+	// OldReplica names a replica that cannot read inner batches, or returns "". It may be nil.
+	OldReplica func() string
 
 	Damage  damage
 	Trouble Trouble

@@ -4,8 +4,8 @@
 //
 //	produce
 //		the feature and its routes
-//	send sendbatch sendslow sendqueue
-//		sends; batches; those that may block; lite topics and priorities
+//	send sendbatch compact sendslow sendqueue
+//		sends; batches; those of the Go client; those that may block; lite topics and priorities
 //	turns sendquota
 //		when the sends of a client go to the store, and whose are rejected; quotas
 //	rights

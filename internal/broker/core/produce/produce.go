@@ -53,6 +53,7 @@ type Service struct {
 	uniqKeys     *uniqKeys
 	MaxSendBytes int64      // the limit of SendBytes
 	lateSends    run.Seldom // by client: a slow disk makes thousands late at once
+	oldReplicas  run.Seldom
 	Forwarder    *forwarder
 }
 
@@ -109,6 +110,7 @@ func (svc *Service) Routes(m *rpc.Mux) {
 	m.RegisterHot(codec.RequestSendMessage, rpc.FamilySend, acl.Send, send)
 	m.RegisterHot(codec.RequestSendMessageV2, rpc.FamilySend, acl.Send, send)
 	m.RegisterHot(codec.RequestSendBatchMessage, rpc.FamilySend, acl.Send, send)
+	m.RegisterHot(codec.RequestSendCompact, rpc.FamilySend, acl.Send, send)
 
 	m.RegisterHot(codec.RequestTimeSends, rpc.FamilyAdmin, acl.Cluster(acl.Get), svc.timeSends)
 	m.Register(codec.RequestGetSendEvents, rpc.FamilyAdmin, acl.Cluster(acl.Get), rpc.Handle(svc.sendEvents))
@@ -152,7 +154,10 @@ func (svc *Service) Serve(g *run.Group) {
 }
 
 // RoleChanged implements [feature.Feature].
-func (svc *Service) RoleChanged(st lead.Role) { svc.Forwarder.follow(st) }
+func (svc *Service) RoleChanged(st lead.Role) {
+	svc.gate.SetGrouping(svc.store.Options().Flush == engine.SyncFlush || st.Mode.Waits())
+	svc.Forwarder.follow(st)
+}
 
 // Drained submits the sends that a connection has gathered. Called on its reader.
 func (svc *Service) Drained(c *rpc.Conn) {

@@ -47,6 +47,8 @@ type sendOp struct {
 	ser    protocol.Serialize
 	oneway bool
 
+	compact compactBatch // of a SEND_COMPACT_BATCH
+
 	draft  msgstore.Draft
 	props  message.Properties // scratch
 	item   message.Properties // scratch, for a message of a batch
@@ -119,6 +121,7 @@ func (op *sendOp) release() {
 	op.resp = codec.SendResponse{}
 	op.Record = nil
 	op.dropBatch()
+	op.compact.release()
 	op.NoWait = true
 	op.expired = false
 	op.times.known = false
@@ -351,10 +354,15 @@ func (svc *Service) prepareSend(
 		},
 		Batch: h.Batch,
 	}
-	svc.setProperties(op, message.Properties(h.Properties), mode)
-	no := svc.encode(op, topic)
+	op.resp.Compact = h.Batch && req.Language == codec.Go
+	no := svc.openCompact(op, req, h)
+	items := op.draft.Body
 	if no == nil {
-		no = svc.charge(op, req, h, topic)
+		svc.setProperties(op, message.Properties(h.Properties), mode)
+		no = svc.encode(op, topic)
+	}
+	if no == nil {
+		no = svc.charge(op, req, h, topic, items)
 	}
 	if no != nil {
 		op.release()
@@ -363,6 +371,9 @@ func (svc *Service) prepareSend(
 
 	// The body belongs to the request, which op outlives.
 	op.draft.Body = nil
+	if op.Batch == nil || op.compact.stored {
+		op.compact.dropItems()
+	}
 	return op, nil
 }
 
@@ -371,6 +382,9 @@ func (svc *Service) encode(op *sendOp, topic *protocol.TopicConfig) (no *reject.
 	d := &op.draft
 	if err := d.Seen.Illegal; err != nil {
 		return reject.New(protocol.ResponseMessageIllegal, "the message is illegal: "+err.Error())
+	}
+	if d.SysFlag.Has(message.FlagInnerBatch) {
+		return reject.New(protocol.ResponseMessageIllegal, "the message is illegal: it has the system flag of an inner batch, which only brokers set")
 	}
 	if no := queueByType(d, topic); no != nil {
 		return no
@@ -694,28 +708,10 @@ func (op *sendOp) answer(dst []byte) []byte {
 		protocol.ResponseFlushSlaveTimeout,
 		protocol.ResponseSlaveNotAvailable:
 		// Clients take these codes for a stored message, and read its ids.
-		op.ids = op.appendIDs(op.ids[:0])
-		r.MsgID = op.ids
+		op.setIDs()
 		r.QueueOffset = op.Result.QueueOffset
 	}
 	return codec.AppendSendResponse(dst, op.opaque, op.ser, op.code, op.remark, r)
-}
-
-// appendIDs appends the offset message ids of the stored records, joined by commas.
-func (op *sendOp) appendIDs(dst []byte) []byte {
-	id := message.ID{Host: op.cs.svc.StoreHost, Pos: op.Result.Pos}
-	if op.Result.Count <= 1 {
-		return message.AppendID(dst, id)
-	}
-	if op.Batch != nil {
-		return message.AppendIDs(dst, id, op.Batch.Sizes())
-	}
-	var room [256]int32
-	sizes := room[:0]
-	for rec := op.Record; len(rec) > 0; rec = rec[sizes[len(sizes)-1]:] {
-		sizes = append(sizes, int32(message.RecordSize(rec)))
-	}
-	return message.AppendIDs(dst, id, sizes)
 }
 
 // refuseSend answers a send that does not reach the store.

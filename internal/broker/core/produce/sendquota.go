@@ -14,7 +14,7 @@ import (
 
 // charge counts an encoded send towards the quotas of its topic and its user. A timed or half message counts for the topic
 // that its producer has named. So does a send to a retry or dead-letter topic, since nothing proves that it is not new.
-func (svc *Service) charge(op *sendOp, req *codec.Command, h *codec.SendHeader, topic *protocol.TopicConfig) *reject.Error {
+func (svc *Service) charge(op *sendOp, req *codec.Command, h *codec.SendHeader, topic *protocol.TopicConfig, body []byte) *reject.Error {
 	if names.IsOfGroup(h.Topic) {
 		own := svc.meta.Topics.GetBytes(svc.meta.OwnTopic(h.Topic, h.Properties))
 		if own != nil && quota.TopicSend.Rates(own.Attributes) != (quota.Amount{}) {
@@ -26,10 +26,10 @@ func (svc *Service) charge(op *sendOp, req *codec.Command, h *codec.SendHeader, 
 		return nil
 	}
 
-	n := quota.Amount{Messages: 1, Bytes: int64(len(req.Body))}
+	n := quota.Amount{Messages: 1, Bytes: int64(len(body))}
 	if h.Batch {
 		n = quota.Amount{}
-		for body := range message.BatchItems(req.Body) {
+		for body := range message.BatchItems(body) {
 			n.Messages++
 			n.Bytes += int64(len(body))
 		}

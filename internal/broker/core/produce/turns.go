@@ -196,6 +196,11 @@ func (cs *sendConn) placeAdmitted(ops []*sendOp, vec []*engine.Append, t fair.Ti
 	if t.Modest {
 		background.Foreground(ops[0].began)
 	}
+	for _, op := range ops {
+		if op.resp.Compact {
+			op.resp.BatchBytes = t.BatchBytes
+		}
+	}
 	ops[len(ops)-1].ticket = t
 	cs.place(ops, vec)
 }

@@ -45,6 +45,7 @@ type PullParams struct {
 	opaque int32
 	ser    protocol.Serialize
 	lite   bool // the request is LITE_PULL_MESSAGE
+	whole  bool // the client splits inner batches itself
 
 	Topic    *protocol.TopicConfig
 	Group    *protocol.SubscriptionGroupConfig
@@ -138,6 +139,7 @@ func (svc *Service) ServePull(cs *pullConn, req *codec.Command) {
 		opaque:  req.Opaque,
 		ser:     req.Serialize,
 		lite:    req.Code == int32(codec.RequestLitePullMessage),
+		whole:   h.SysFlag&codec.PullWholeBatches != 0,
 		queueID: h.QueueID,
 		offset:  h.QueueOffset,
 		count:   h.MaxMsgNums,
@@ -422,6 +424,8 @@ func (op *PullOp) read(inMemory bool) bool {
 		MaxBytes: min(bytes, maxPullBytes, max(room, 1)),
 		InMemory: inMemory,
 		Borrow:   true,
+		// A quota counts the same messages and bytes on both kinds of topic.
+		WholeBatches: op.whole && !op.grant.Valid(),
 	}
 	if op.Codes != nil {
 		op.query.Match = op.match

@@ -146,6 +146,9 @@ func (svc *Service) OpenStore(ctx context.Context) (err error) {
 
 	svc.store.Backend = store
 	_, svc.store.TakesBatches = svc.store.Backend.(*ha.Service)
+	if replicated, ok := store.(interface{ OldReplica() string }); ok {
+		svc.store.OldReplica = replicated.OldReplica
+	}
 	svc.lead.Attach(store)
 	if inner != nil && svc.Bucket != nil {
 		svc.Bucket.Attach(inner)

@@ -1,21 +1,25 @@
 package admin
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"strings"
 
+	"rmq/engine"
 	"rmq/internal/broker/core/metadata"
 	"rmq/internal/broker/core/names"
 	"rmq/internal/broker/core/reject"
 	"rmq/internal/broker/core/rpc"
 	"rmq/internal/disk/evidence"
+	"rmq/internal/disk/format"
 	"rmq/internal/server/attribute"
 	"rmq/internal/wire/codec"
 	"rmq/internal/wire/unused"
 	"rmq/message"
 	"rmq/remoting/protocol"
+	"rmq/replication"
 )
 
 // maxTopicQueues bounds the queues of a topic.
@@ -58,7 +62,13 @@ func (svc *Service) wantedTopic(
 	attributes, err := metadata.AlterAttributes(current, changes)
 	if err == nil {
 		c.Attributes = attributes
+		if current == nil {
+			svc.meta.Topics.SetQueueType(c)
+		}
 		err = svc.meta.CheckRetention(current, c)
+	}
+	if err == nil && metadata.StoresBatches(c) && slices.ContainsFunc(svc.lead.Peers(), func(p replication.Peer) bool { return p.Stock }) {
+		err = errors.New("an Apache slave would not deliver the messages of queue.type=BatchCQ: use SimpleCQ, or replace that slave")
 	}
 	if err != nil {
 		return nil, reject.Errorf(protocol.ResponseSystemError, "topic %s: %s", c.TopicName, err)
@@ -214,8 +224,10 @@ func (svc *Service) queueBytes(topic string, id int32) int64 {
 	var bytes, count float64
 	for from := low; from < high; from += step {
 		entries, _ := svc.store.Local().Entries(topic, id, from, int(min(high-from, sampleEntries))) // retention may interfere
-		for _, e := range entries {
-			bytes += float64(e.Size)
+		for i, e := range entries {
+			if i == 0 || e.Offset != entries[i-1].Offset {
+				bytes += svc.shareOf(topic, id, from+int64(i), entries[i:])
+			}
 			count++
 		}
 	}
@@ -224,6 +236,27 @@ func (svc *Service) queueBytes(topic string, id int32) int64 {
 		size += svc.store.Tier.ColdBytes(topic, id)
 	}
 	return size
+}
+
+// shareOf returns the bytes of the record of the first of entries, which is at offset. Of an inner batch it counts the part of
+// those members that are among entries.
+func (svc *Service) shareOf(topic string, id int32, offset int64, entries []format.CQEntry) float64 {
+	e := entries[0]
+	listed := 1
+	for listed < len(entries) && entries[listed].Offset == e.Offset {
+		listed++
+	}
+	if listed == 1 && len(entries) > 1 {
+		return float64(e.Size)
+	}
+	var r engine.ReadResult
+	defer r.Release()
+	members := listed
+	query := engine.ReadQuery{Topic: topic, QueueID: id, Offset: offset, MaxCount: 1, WholeBatches: true}
+	if e.Size <= 2*message.MaxFrameBytes && svc.store.Local().Read(&r, &query) == nil {
+		r.Each(func(rec []byte) { members = max(message.Count(rec), listed) })
+	}
+	return float64(e.Size) * float64(listed) / float64(members)
 }
 
 // systemTopics answers 305.

@@ -122,6 +122,11 @@ var topicKeys = group{"Topics and consumer groups", []text{
 			"An auto-created topic gets the template's count or the producer's, whichever is lower.",
 	},
 	{
+		key: "defaultTopicQueueType",
+		meaning: "`queue.type` of new topics that name none: `SimpleCQ`, or `BatchCQ`, which stores many messages of a batch in one record. " +
+			"Apache cannot take over a store with such records.",
+	},
+	{
 		key:     "autoCreateSubscriptionGroup",
 		meaning: "Create a consumer group on its first use.",
 	},

@@ -47,6 +47,7 @@ type frame struct {
 	at     uint32 // in the arena
 	place  uint32 // in its object
 	size   uint32
+	count  int32 // of its messages
 	queue  int32 // in cut.queues; negative for what is not a record
 }
 
@@ -102,6 +103,7 @@ func (c *cut) add(pos int64, b []byte, rec *message.Record) {
 		// Metadata is restored from heads. Objects have it only for repairs, and do not stay for it.
 		if rec.SysFlag.ConsumesOffset() && string(rec.Topic) != message.TopicTables {
 			f.offset = rec.QueueOffset
+			f.count = int32(rec.Count())
 			f.queue = c.queueOf(rec).number
 		}
 	}
@@ -176,7 +178,11 @@ func (c *cut) group() {
 func (c *cut) confirm(t *Tier, q *cutQueue, frames []int32) error {
 	first := &c.frames[frames[0]]
 	last := &c.frames[frames[len(frames)-1]]
-	all := last.offset-first.offset == int64(len(frames)-1)
+	next := first.offset
+	for _, i := range frames[:len(frames)-1] {
+		next += int64(c.frames[i].count)
+	}
+	all := last.offset == next
 	for _, f := range slices.Compact([]*frame{first, last}) {
 		e, err := t.store.Entries(q.Topic, q.ID, f.offset, 1)
 		if err != nil && !errors.Is(err, engine.ErrOffsetTooSmall) && !errors.Is(err, engine.ErrNotFound) {
@@ -309,7 +315,7 @@ func (c *cut) addRuns(index *indexWriter, q *cutQueue) {
 		if r.empty() {
 			r = Run{Topic: q.Topic, Queue: q.ID, First: f.offset, Oldest: f.time, span: Span{Off: int64(f.place)}}
 		}
-		r.Next = f.offset + 1
+		r.Next = f.offset + int64(f.count)
 		r.Newest = max(r.Newest, f.time)
 		r.span.Len += int64(f.size)
 		r.span.Sum = crc32.Update(r.span.Sum, binenc.Castagnoli, c.bytesOf(f))

@@ -214,8 +214,8 @@ func (w *wreck) hasIndex() bool {
 
 func (w *wreck) assessRun(loss *Loss, r Run) {
 	if recs, err := parseSpan(w.bytes, r.span, splitRecords); err == nil {
-		for i := range recs.len() {
-			w.sound = append(w.sound, recs.at(i))
+		for i, end := range recs.starts[1:] {
+			w.sound = append(w.sound, recs.b[recs.starts[i]:end])
 		}
 		return
 	}

@@ -9,6 +9,7 @@ import (
 	"sort"
 
 	"rmq/engine"
+	"rmq/message"
 )
 
 // overlapping returns those of refs, which are in the order of the log, that have a part of [from, to).
@@ -96,14 +97,18 @@ func (t *Tier) Lookup(pos int64) (*engine.ReadResult, error) {
 	ctx, cancel := t.patient()
 	defer cancel()
 	failure := t.eachPlace(ctx, m, pos, pos+1, func(key string, places []place) error {
-		if r.Count() > 0 || len(places) == 0 || places[0].pos != pos || !places[0].record {
+		if r.Count() > 0 || len(places) == 0 || !places[0].record || pos-places[0].pos >= message.MaxInnerMessages {
 			return nil
 		}
 		// The record may be a whole run too, so it is cached like one.
 		recs, err := part(ctx, t, m, itemKey{key, places[0].span}, runGrowth, splitRecords)
-		if err == nil {
-			r.AddCopy(recs.b)
+		if err != nil {
+			return err
 		}
+		_, err = recs.each(int(pos-places[0].pos), func(rec []byte) bool {
+			r.AddCopy(rec)
+			return false
+		})
 		return err
 	})
 	switch {

@@ -3,7 +3,9 @@ package tier
 import (
 	"context"
 	"errors"
+	"slices"
 	"sort"
+	"sync"
 
 	"rmq/engine"
 	"rmq/internal/disk/format"
@@ -17,24 +19,76 @@ const runGrowth = 1
 type records struct {
 	b      []byte
 	starts []int32 // of each record, and the end of the last
+	firsts []int32 // the messages before each record, and in all of them
 }
 
 func splitRecords(b []byte) (*records, error) {
-	r := &records{b: b, starts: []int32{0}}
+	r := &records{b: b, starts: []int32{0}, firsts: []int32{0}}
 	for at := 0; at < len(b); {
 		size := message.RecordSize(b[at:])
 		if size < message.MinRecordBytes || size > len(b)-at {
 			return nil, errMalformed
 		}
+		r.firsts = append(r.firsts, int32(r.len()+message.Count(b[at:at+size])))
 		at += size
 		r.starts = append(r.starts, int32(at))
 	}
 	return r, nil
 }
 
-func (r *records) len() int { return len(r.starts) - 1 }
+// len returns the number of messages.
+func (r *records) len() int { return int(r.firsts[len(r.firsts)-1]) }
 
-func (r *records) at(i int) []byte { return r.b[r.starts[i]:r.starts[i+1]] }
+// at returns the stored record that has message i, and the index of that within the record.
+func (r *records) at(i int) (rec []byte, member int) {
+	k, exact := slices.BinarySearch(r.firsts, int32(i))
+	if !exact {
+		k--
+	}
+	return r.b[r.starts[k]:r.starts[k+1]], i - int(r.firsts[k])
+}
+
+func (r *records) storeTime(i int) int64 {
+	rec, _ := r.at(i)
+	return message.StoreTime(rec)
+}
+
+// splitter makes a record of each member of an inner batch.
+type splitter struct {
+	batch message.InnerBatch
+	buf   []byte
+}
+
+var splitters = sync.Pool{New: func() any { return new(splitter) }}
+
+// each calls f with the messages from the one with index i on, until it returns false. It reports whether f has taken all.
+func (r *records) each(i int, f func(rec []byte) bool) (all bool, err error) {
+	s := splitters.Get().(*splitter)
+	defer splitters.Put(s)
+	defer s.batch.Close()
+	for i < r.len() {
+		stored, member := r.at(i)
+		if !message.IsInnerBatch(stored) {
+			if i++; !f(stored) {
+				return false, nil
+			}
+			continue
+		}
+		var rec message.Record
+		if err := message.ParseRecord(stored, &rec); err != nil {
+			return false, err
+		}
+		if err := s.batch.Open(&rec); err != nil {
+			return false, err
+		}
+		for ; member < s.batch.Len(); member, i = member+1, i+1 {
+			if s.buf = s.batch.AppendRecord(s.buf[:0], member); !f(s.buf) {
+				return false, nil
+			}
+		}
+	}
+	return true, nil
+}
 
 // records returns the records of a run. With ahead it keeps read-ahead going for that reader.
 func (t *Tier) records(ctx context.Context, m *Manifest, r *Run, ahead *want) (*records, *item, error) {
@@ -111,10 +165,16 @@ func (t *Tier) each(ctx context.Context, c coldRead, f func(offset int64, rec []
 		}
 
 		r := &runs[0]
-		for c.offset = max(c.offset, r.First); c.offset < r.Next; c.offset++ {
-			if !f(c.offset, recs.at(int(c.offset-r.First))) {
-				return 0, nil
-			}
+		c.offset = max(c.offset, r.First)
+		all, err := recs.each(int(c.offset-r.First), func(rec []byte) bool {
+			c.offset++
+			return f(c.offset-1, rec)
+		})
+		if err != nil {
+			return 0, &Error{err}
+		}
+		if !all {
+			return 0, nil
 		}
 		if c.many {
 			t.cache.spent(it)
@@ -246,7 +306,7 @@ func (t *Tier) StoreTime(topic string, queueID int32, offset int64) (int64, erro
 	if err != nil {
 		return 0, &Error{err}
 	}
-	return message.StoreTime(recs.at(int(offset - runs[0].First))), nil
+	return recs.storeTime(int(offset - runs[0].First)), nil
 }
 
 // OffsetByTime implements [Reader].
@@ -296,7 +356,7 @@ func (t *Tier) firstSince(topic string, queue int32, millis int64) (int64, error
 		if err != nil {
 			return 0, &Error{err}
 		}
-		earlier = sort.Search(recs.len(), func(i int) bool { return message.StoreTime(recs.at(i)) >= millis })
+		earlier = sort.Search(recs.len(), func(i int) bool { return recs.storeTime(i) >= millis })
 	}
 	return min(max(r.First+int64(earlier), w.offset), local), nil
 }

@@ -129,15 +129,19 @@ func (v *verifier) run(b []byte, r *Run) error {
 	if err == nil && int64(recs.len()) != r.Next-r.First {
 		err = errMalformed
 	}
-	for i := 0; err == nil && i < recs.len(); i++ {
-		var rec message.Record
-		if err = message.ParseRecord(recs.at(i), &rec); err != nil {
-			break
-		}
-		if r.compareQueue(string(rec.Topic), rec.QueueID) != 0 || rec.QueueOffset != r.First+int64(i) {
-			err = errors.New("a record is of another queue or offset")
-		}
-		v.Messages++
+	if err == nil {
+		next := r.First
+		_, unreadable := recs.each(0, func(b []byte) bool {
+			var rec message.Record
+			err = message.ParseRecord(b, &rec)
+			if err == nil && (r.compareQueue(string(rec.Topic), rec.QueueID) != 0 || rec.QueueOffset != next) {
+				err = errors.New("a record is of another queue or offset")
+			}
+			next++
+			v.Messages++
+			return err == nil
+		})
+		err = errors.Join(err, unreadable)
 	}
 	if err != nil {
 		return fmt.Errorf("offsets %d to %d of %s/%d: %w", r.First, r.Next-1, r.Topic, r.Queue, err)

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"rmq/internal/base/run"
+	"rmq/internal/base/version"
 	"rmq/internal/replica/raftlog/internal/serverid"
 	"rmq/internal/server/reach"
 	"rmq/internal/server/sharedkey"
@@ -91,6 +92,8 @@ type HelloReply struct {
 	// Tables and Bytes are always set: a node of 1.0 would take their absence for an older release.
 	Tables bool `json:"tables,omitempty"`
 	Bytes  bool `json:"bytes,omitempty"`
+	// Batches is set by a node that reads inner batches, as all do from 1.1 on.
+	Batches bool `json:"batches,omitempty"`
 
 	Lineage  *Lineage `json:"lineage,omitempty"`  // nil: likewise, or the hello is rejected
 	Stranger bool     `json:"stranger,omitempty"` // the reason of Refused is that the logs have different origins
@@ -193,6 +196,12 @@ func (n *Network) dialAt(ctx context.Context, addr string, h Hello) (net.Conn, H
 	}
 	if n.o.Screen != nil && (err == nil || reply.Stranger) {
 		err = n.o.Screen.ScreenCallee(c, &h, &reply)
+	}
+	if err == nil && !reply.Batches && h.Lane == laneData && n.o.HasBatches() {
+		err = &RefusedError{Why: version.NoBatches(h.To)}
+		if n.oldPeers.Due(h.To) {
+			n.o.Logger.Error("raft peer gets no entries", "why", version.NoBatches(h.To))
+		}
 	}
 	if err != nil {
 		n.Drop(c)
@@ -297,6 +306,7 @@ func (n *Network) welcome(c net.Conn, r *bufio.Reader) (Hello, error) {
 		reply.Client = n.o.Client
 		reply.Tables = true
 		reply.Bytes = true
+		reply.Batches = true
 		reply.Refused, reply.Early = n.refusal(&h)
 		// A stranger may also have other incarnations in its membership, and its origin is the better explanation.
 		addressed := h.Group == n.o.Group && h.Name != n.o.Name && serverid.Name(h.To) == n.o.Name

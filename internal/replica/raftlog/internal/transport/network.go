@@ -60,6 +60,7 @@ type Options struct {
 	Format       int
 	Keys         *sharedkey.Ring
 	Log          Log
+	HasBatches   func() bool // whether the log has had inner batches; called only once it is open
 	Listener     net.Listener
 	Secure       func(ctx context.Context, conn net.Conn) (net.Conn, error) // wraps accepted connections; nil: none
 	Admit        func(from netip.Addr) error                                // judges a peer without a key; nil: all are served
@@ -104,6 +105,8 @@ type Network struct {
 	o     Options
 	group *run.Group
 	id    atomic.Pointer[string] // this node's id with its incarnation; "" while it has none
+
+	oldPeers run.Seldom
 
 	placing sync.Mutex
 	places  map[string]*place // by name

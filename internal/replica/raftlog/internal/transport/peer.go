@@ -43,6 +43,7 @@ type Peer struct {
 	Written  atomic.Int64 // end of its log, from its newest answer
 	Durable  atomic.Int64 // end of the synced part of its log, from the same
 	BytesOut atomic.Int64
+	Batches  atomic.Bool // it read inner batches when it was last connected
 }
 
 // Peer returns the peer of an id, and starts to keep its control connection.
@@ -165,6 +166,7 @@ func (p *Peer) connected(c net.Conn, reply HelloReply) {
 	close(p.up)
 	p.mu.Unlock()
 
+	p.Batches.Store(reply.Batches)
 	p.net.o.Met()
 	p.Heard.Store(time.Now().UnixNano())
 	k.read(&p.Heard)

@@ -33,8 +33,15 @@ import org.junit.Test;
 /** Every way to consume. */
 public class ConsumeTest extends ProducerTest {
     private static void send(String topic, String tag, String prefix, int n) throws Exception {
+        List<Message> batch = new ArrayList<>();
         for (int i = 0; i < n; i++) {
-            producer.send(new Message(topic, tag, prefix + i, (prefix + i).getBytes(StandardCharsets.UTF_8)));
+            Message m = new Message(topic, tag, prefix + i, (prefix + i).getBytes(StandardCharsets.UTF_8));
+            if (!Boolean.getBoolean("batches")) {
+                producer.send(m);
+            } else if (batch.add(m) && (batch.size() == 5 || i == n - 1)) {
+                producer.send(batch);
+                batch = new ArrayList<>();
+            }
         }
     }
 
@@ -202,15 +209,15 @@ public class ConsumeTest extends ProducerTest {
         Cluster.Inbox dead = new Cluster.Inbox();
         DefaultMQPushConsumer graveyard = null;
         try {
-            send(topic, "T", "m", 3);
+            send(topic, "T", "m", 4);
             Cluster.await("three deliveries of each: " + times, 60_000,
-                () -> times.size() == 3 && times.values().stream().allMatch(l -> l.size() >= 3));
+                () -> times.size() == 4 && times.values().stream().allMatch(l -> l.size() >= 3));
             for (List<Integer> l : times.values()) {
                 assertEquals(java.util.Arrays.asList(0, 1, 2), new ArrayList<>(l));
             }
             Thread.sleep(500);
             graveyard = into(Cluster.name("G"), "%DLQ%" + group, "*", dead);
-            awaitExactly(dead, Cluster.numbered("m", 3));
+            awaitExactly(dead, Cluster.numbered("m", 4));
         } finally {
             c.shutdown();
             if (graveyard != null) {

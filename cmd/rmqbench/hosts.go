@@ -33,8 +33,8 @@ func newAgentCmd() *cobra.Command {
 				<-ctx.Done()
 				return nil
 			}
-			drivers := map[string]harness.Driver{factor.Wire: wire.Driver{}, factor.Ours: wire.Driver{Clients: true}}
-			if err := addPeers(drivers, nil, false); err != nil {
+			drivers, err := remoteDrivers()
+			if err != nil {
 				return err
 			}
 			return hosts.Serve(ctx, cmd.InOrStdin(), cmd.OutOrStdout(), drivers)
@@ -120,4 +120,10 @@ func (f *runFlags) useHosts(ctx context.Context, o hosts.Options, p *harness.Pla
 		}
 	}
 	return fleet, nil
+}
+
+// remoteDrivers returns the drivers that can load the servers of another process.
+func remoteDrivers() (map[string]harness.Driver, error) {
+	drivers := map[string]harness.Driver{factor.Wire: wire.Driver{}, factor.Ours: wire.Driver{Clients: true}}
+	return drivers, addPeers(drivers, nil, false)
 }

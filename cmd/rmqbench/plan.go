@@ -22,6 +22,7 @@ import (
 // plan checks the flags and turns them into a plan.
 func (f *runFlags) plan() (harness.Plan, error) {
 	p := f.draft
+	p.Base.NeighbourCommand = neighbourCommand()
 	p.Base.Grace = 10 * time.Second
 	p.Base.Tags = f.varied("tags")
 	p.Base.Keys = f.varied("message_keys")

@@ -184,6 +184,7 @@ func newRootCmd(stdout, stderr io.Writer) *cobra.Command {
 		newNullServerCmd(),
 		newEngineGuestCmd(),
 		newAgentCmd(),
+		newNeighbourCmd(),
 	)
 	return root
 }

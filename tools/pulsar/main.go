@@ -72,11 +72,15 @@ func (c *client) RemoveTopics(context.Context, []string) error { return nil }
 
 func (c *client) Producer(context.Context) (peer.Producer, error) {
 	conn, err := c.dial()
-	return &producer{linger: c.linger, conn: conn, byTopic: map[string]pulsar.Producer{}}, err
+	return &producer{linger: c.linger, codec: codecs[c.open.Compression], conn: conn, byTopic: map[string]pulsar.Producer{}}, err
 }
+
+// codecs have the client's default levels.
+var codecs = map[string]pulsar.CompressionType{"lz4": pulsar.LZ4, "zstd": pulsar.ZSTD}
 
 // producer implements [peer.Producer].
 type producer struct {
+	codec   pulsar.CompressionType
 	linger  time.Duration
 	conn    pulsar.Client
 	byTopic map[string]pulsar.Producer
@@ -87,7 +91,9 @@ func (p *producer) Send(m *peer.Message) {
 	to := p.byTopic[name]
 	if to == nil {
 		var err error
-		to, err = p.conn.CreateProducer(pulsar.ProducerOptions{Topic: name, DisableBatching: p.linger == 0, BatchingMaxPublishDelay: p.linger, MaxPendingMessages: 1 << 14})
+		to, err = p.conn.CreateProducer(pulsar.ProducerOptions{
+			Topic: name, DisableBatching: p.linger == 0, BatchingMaxPublishDelay: p.linger, MaxPendingMessages: 1 << 14, CompressionType: p.codec,
+		})
 		if err != nil {
 			m.Done(err)
 			return

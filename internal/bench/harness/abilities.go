@@ -35,6 +35,8 @@ type DriverAbilities struct {
 	// Turn returns the shortest turn in which the target of a cell has the throughput of a long round. The driver must
 	// then allow several sessions at once. nil or 0: each is measured alone.
 	Turn func(c results.Cell) time.Duration
+	// Join is SessionAbilities.Neighbour in another process, whose end closes the sender. c has only Cell and Topics.
+	Join func(ctx context.Context, c Config, address string, ops []*Op) (Sender, error)
 }
 
 // SessionAbilities declares the optional features of a [Session]. A session returns them from a method Abilities,
@@ -58,6 +60,8 @@ type SessionAbilities struct {
 	Neighbour func(ops []*Op) (Sender, error)
 	// NeighbourReorders is Reorders for that sender alone.
 	NeighbourReorders bool
+	// Remote names a driver with Join, so that this sender can have a process of its own. It may be zero.
+	Remote Remote
 
 	// Next ends the senders, all of whose messages have completed, and prepares for another load with the Workers and BySlot of c.
 	// Verify follows only the last load. nil: each load needs a session of its own.

@@ -30,7 +30,7 @@
 // fault ends a load with a kill, a freeze, a lost machine or a power cut, on a drive of power, and loss audits what is left.
 // prober times the outage of a fault for each client.
 // speed bounds the search for the highest speed of a trace.
-// neighbour adds a modest producer beside the load.
+// neighbour adds a modest producer beside the load, and neighbourprocess runs it apart.
 // guest replaces worker where a log makes the load in its own process, and kill audits such a log after a kill.
 //
 // See DESIGN.md.

@@ -173,9 +173,22 @@ func (o *Op) Seq() int64 { return o.seq }
 // Complete marks the message as acknowledged, or as failed with Err. It records the time, does not
 // block and may be called from any goroutine.
 func (o *Op) Complete() {
-	o.acked = o.owner.clock.now()
-	o.owner.push(o)
+	b := o.owner
+	const golden = 0x9E3779B97F4A7C15 // picks one in 64 on every connection
+	if b.bursts && o.Err == nil && uint64(o.seq)*golden>>58 != 0 && b.head.Load() != nil {
+		o.acked = unstamped
+	} else {
+		o.acked = b.clock.now()
+	}
+	b.push(o)
 }
+
+// unstamped is the time of a message that gets that of the next one with a time, or that at which its worker takes it.
+const unstamped = -1
+
+// burstWindow is the window from which a response acknowledges so many messages that reading the clock for each would limit the
+// throughput. Their latency is then only the depth of the window, and never too low by this.
+const burstWindow = 1024
 
 // PollWith has the worker of ops call poll whenever it waits, so that a [Sender] needs no goroutine for responses. poll
 // completes the messages that have one. If none has, it may wait for one, but no longer than until. Call PollWith within Session.Sender.
@@ -186,12 +199,14 @@ func PollWith(ops []*Op, poll func(until time.Time)) { ops[0].owner.poll = poll 
 type inbox struct {
 	clock *clock
 	poll  func(until time.Time) // see PollWith; may be nil
-	_     [48]byte
-	head  atomic.Pointer[Op]
-	_     [56]byte
-	idle  atomic.Bool // the worker is in wait
-	_     [63]byte
-	wake  chan struct{}
+	// bursts spares most messages of a response the clock; see burstWindow.
+	bursts bool
+	_      [47]byte
+	head   atomic.Pointer[Op]
+	_      [56]byte
+	idle   atomic.Bool // the worker is in wait
+	_      [63]byte
+	wake   chan struct{}
 }
 
 func newInbox(c *clock) *inbox {
@@ -225,7 +240,15 @@ func (b *inbox) take() *Op {
 
 	// The stack has the newest on top: reverse it.
 	var first *Op
+	acked := int64(unstamped)
 	for o := b.head.Swap(nil); o != nil; {
+		switch {
+		case o.acked != unstamped:
+			acked = o.acked
+		case acked == unstamped:
+			acked = b.clock.now()
+		}
+		o.acked = acked
 		next := o.next
 		o.next = first
 		first = o

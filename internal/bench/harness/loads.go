@@ -2,12 +2,12 @@ package harness
 
 import (
 	"fmt"
-	"os"
 	"strconv"
 
 	"rmq/internal/lab/ledger"
 	"rmq/internal/measure/factor"
 	"rmq/internal/measure/results"
+	"rmq/internal/measure/shape"
 )
 
 // Factors of the load in [results.Cell].Extra.
@@ -17,6 +17,7 @@ const (
 	FactorBacklog     = "backlog"     // bytes of bodies that wait in the queues when consumers begin
 	FactorCache       = "cache"       // "dropped": the backlog leaves the page cache before consumers begin
 	FactorPayload     = "payload"     // a file that bodies are made of
+	FactorCompression = "compression" // of whole batches, by the client: lz4, zstd; without it none
 	FactorAck         = "ack"         // consumers pop, and acknowledge in this way; without it those of gRPC use AckEach, others pull
 )
 
@@ -104,10 +105,13 @@ func (w *Workload) validateLoads(complain func(format string, args ...any)) {
 		complain("--drop-cache needs a backlog on servers that rmqbench starts: use --backlog=10GiB without --target")
 	}
 	if path := c.Extra[FactorPayload]; path != "" {
-		if st, err := os.Stat(path); err != nil {
-			complain("--payload: %v: name a file that can be read", err)
-		} else if st.Size() != int64(c.SizeBytes) && c.Sizes == "" {
-			complain("--payload=%s has %d bytes and --size is %d: leave --size out", path, st.Size(), c.SizeBytes)
+		bodies, err := w.bodies()
+		switch {
+		case c.Sizes != "":
+		case err != nil:
+			complain("--payload: %v", err)
+		case len(bodies) > 1 && (factor.IsLog(c.Driver) || c.Extra["path"] == PathLog):
+			complain("--payload=%s has %d bodies, and this log repeats one: use another --driver and --path, or a file of --size", path, len(bodies))
 		}
 	}
 }
@@ -151,14 +155,22 @@ func (p *partRun) payload() (*ledger.Payload, error) {
 		return ledger.NewPayload(p.runID, max(c.SizeBytes, ledger.HeaderBytes), c.Entropy, p.seed), nil
 	}
 
-	text, err := os.ReadFile(path)
-	if err == nil && len(text) != c.SizeBytes {
-		err = fmt.Errorf("%s has %d bytes now and had %d", path, len(text), c.SizeBytes)
-	}
+	bodies, err := p.wl.bodies()
 	if err != nil {
 		return nil, fmt.Errorf("--payload: %w", err)
 	}
-	return ledger.NewPayloadOf(p.runID, text), nil
+	return ledger.NewPayloadOf(p.runID, bodies...), nil
+}
+
+// bodies reads the file of --payload. The lines of one have their mean as the size of the cell.
+func (w *Workload) bodies() ([][]byte, error) {
+	path := w.Cell.Extra[FactorPayload]
+	if shape.HasLines(path) {
+		if lines, err := shape.ReadBodies(path, 0); err != nil || shape.MeanSize(lines) == w.Cell.SizeBytes {
+			return lines, err
+		}
+	}
+	return shape.ReadBodies(path, w.Cell.SizeBytes)
 }
 
 // validateTier checks the factor tier.

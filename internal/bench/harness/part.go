@@ -71,8 +71,9 @@ type partRun struct {
 	fault *faultRun // nil without one
 	power Power     // see Hooks
 
-	neighbour *worker   // the modest producer, which is not among the workers; nil without one
-	all       *recorder // of all workers, once the load has ended
+	neighbour *worker           // the modest producer, which is not among the workers; nil without one
+	apart     *neighbourProcess // runs it; nil if this process does
+	all       *recorder         // of all workers, once the load has ended
 
 	watched   bool              // a node has reported its events
 	longestGC int64             // of the nodes in the measured phase, ns
@@ -136,9 +137,10 @@ func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 	if err := p.makeWorkers(ctx, session, topics); err != nil {
 		return nil, err
 	}
-	if err := p.makeNeighbour(topics); err != nil {
+	if err := p.makeNeighbour(ctx, topics); err != nil {
 		return nil, err
 	}
+	defer p.apart.close()
 	if err := p.arm(ctx); err != nil {
 		return nil, err
 	}
@@ -406,6 +408,7 @@ func (p *partRun) makeWorkers(ctx context.Context, session Session, topics []str
 			sleep:     p.sleep,
 			msg:       message.Message{Properties: properties(w.Tags, w.Keys)},
 		}
+		wk.in.bursts = p.part == results.PartClosed && w.Cell.Window >= burstWindow && w.Cell.Fault() == ""
 		if p.tally != nil {
 			wk.tally = p.tally
 			wk.ackedSeqs = nil
@@ -467,11 +470,8 @@ func (p *partRun) schedule() {
 	if p.win.uneven {
 		p.followShape()
 	}
-	if wk := p.neighbour; wk != nil {
-		wk.win = p.win
-		wk.base = base
-		wk.pace()
-		wk.rec = newRecorder(true, p.win, base)
+	if p.neighbour != nil {
+		p.neighbour.begin(p.win, base)
 	}
 	for _, g := range p.guests {
 		g.begin()
@@ -526,9 +526,12 @@ func (p *partRun) runWorkers(ctx context.Context, session Session) error {
 	ws := run.New(ctx, "bench/load")
 	for _, w := range p.everyWorker() {
 		f := w.runClosed
-		if p.guests != nil {
+		switch {
+		case w == p.neighbour && p.apart != nil:
+			f = func(ctx context.Context) error { return p.apart.run(ctx, w) }
+		case p.guests != nil:
 			f = p.guests[w.id].run
-		} else if w.paced {
+		case w.paced:
 			f = w.runOpen
 		}
 		ws.Go(fmt.Sprintf("worker-%d", w.id), f)

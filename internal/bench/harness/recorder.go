@@ -208,7 +208,28 @@ func (r *recorder) finish(now int64) {
 }
 
 // add records a completed message.
-func (r *recorder) add(o *Op, worker int) {
+func (r *recorder) add(o *Op, worker int) { r.addEqual(o, 1, worker) }
+
+// addRun records a completed message, and those after it in its list that have the same times. It returns their number.
+func (r *recorder) addRun(o *Op, worker int) int {
+	n := 1
+	plain := func(o *Op) bool { return o.Err == nil && !o.timed && !o.held }
+	// The slowest messages are listed one by one, and a fault or an objective looks at each.
+	if plain(o) && !r.open && !r.amongWorst(o.acked-o.due) && r.win.allowance == nil {
+		for next := o.next; next != nil && plain(next) && next.acked == o.acked && next.sent == o.sent && next.size == o.size; next = next.next {
+			n++
+		}
+	}
+	r.addEqual(o, int64(n), worker)
+	return n
+}
+
+func (r *recorder) amongWorst(resp int64) bool {
+	return r.warm() && (len(r.worst) < worstKept || resp > r.worst[0].resp)
+}
+
+// addEqual records n messages with the times of o. n is 1 unless they are acknowledged messages of a closed loop.
+func (r *recorder) addEqual(o *Op, n int64, worker int) {
 	t0, t1 := r.win.t0.Load(), r.win.t1.Load()
 	at := o.acked
 	if r.open {
@@ -232,20 +253,20 @@ func (r *recorder) add(o *Op, worker int) {
 		return
 	}
 
-	r.allAcked++
-	r.cur.acked++
+	r.allAcked += n
+	r.cur.acked += n
 	if o.acked >= t0 && o.acked < t1 {
-		r.inWindow++
-		r.bodyBytes += o.size
+		r.inWindow += n
+		r.bodyBytes += n * o.size
 	}
 	if measured {
-		r.counts.Acked++
+		r.counts.Acked += n
 	} else if at >= t1 || r.cur.start >= t0 {
 		// The message is from the tail of a closed loop, or was due in warm-up and completed late.
 		return
 	}
-	r.putBoth(r.svc, r.wsvc, o.acked-o.sent)
-	r.sample(o, o.acked, measured, worker)
+	r.putBoth(r.svc, r.wsvc, o.acked-o.sent, n)
+	r.sample(o, n, o.acked, measured, worker)
 }
 
 // censor records a message that was due and has no answer, at its age. sent is 0 if it was never sent.
@@ -267,16 +288,16 @@ func (r *recorder) censor(due, sent, now int64, seq int64, worker int) {
 	if sent == 0 {
 		o.sent = now // it has only queued, and has no service time
 	} else {
-		r.putBoth(r.svc, r.wsvc, now-sent)
+		r.putBoth(r.svc, r.wsvc, now-sent, 1)
 	}
-	r.sample(&o, now, true, worker)
+	r.sample(&o, 1, now, true, worker)
 }
 
-// sample records the response and queueing times of a message that ended at now.
-func (r *recorder) sample(o *Op, now int64, measured bool, worker int) {
+// sample records the response and queueing times of n messages like o that ended at now.
+func (r *recorder) sample(o *Op, n, now int64, measured bool, worker int) {
 	resp := now - o.due
-	r.cur.kept++
-	r.putBoth(r.cur.resp, r.resp, resp)
+	r.cur.kept += n
+	r.putBoth(r.cur.resp, r.resp, resp, n)
 	if r.open && r.warm() {
 		r.put(r.wque, o.sent-o.due)
 	}
@@ -295,7 +316,7 @@ func (r *recorder) sample(o *Op, now int64, measured bool, worker int) {
 	if o.held {
 		parts[sendtime.Queue] += o.sent - o.due
 	}
-	r.spectrum.Add(resp, &parts)
+	r.spectrum.AddEqual(n, resp, &parts)
 	if len(r.worst) < worstKept || resp > r.worst[0].resp {
 		r.worst.add(worst{
 			resp:   resp,
@@ -314,23 +335,25 @@ func (r *recorder) sample(o *Op, now int64, measured bool, worker int) {
 // warm reports whether the current interval is past the warm-up.
 func (r *recorder) warm() bool { return r.cur.start >= r.win.t0.Load() }
 
-// putBoth records a value for the current interval, and after the warm-up also for the whole phase.
-func (r *recorder) putBoth(current, whole *hdrhistogram.Histogram, v int64) {
-	r.put(current, v)
+// putBoth records a value n times for the current interval, and after the warm-up also for the whole phase.
+func (r *recorder) putBoth(current, whole *hdrhistogram.Histogram, v, n int64) {
+	r.putEqual(current, v, n)
 	if r.warm() && v <= results.HistHighest {
-		_ = whole.RecordValue(max(0, v)) // it is in range
+		_ = whole.RecordValues(max(0, v), n) // it is in range
 	}
 }
 
 // put records a value. A value outside the histogram's range is counted, never lost silently.
-func (r *recorder) put(h *hdrhistogram.Histogram, v int64) {
+func (r *recorder) put(h *hdrhistogram.Histogram, v int64) { r.putEqual(h, v, 1) }
+
+func (r *recorder) putEqual(h *hdrhistogram.Histogram, v, n int64) {
 	if v < 0 {
-		r.counts.BelowZero++
+		r.counts.BelowZero += n
 		v = 0
 	}
 	// Check the bound here: a histogram accepts somewhat more than it was created for.
-	if v > results.HistHighest || h.RecordValue(v) != nil {
-		r.counts.OutOfRange++
+	if v > results.HistHighest || h.RecordValues(v, n) != nil {
+		r.counts.OutOfRange += n
 	}
 }
 

@@ -37,7 +37,7 @@ func (*plain) Close() {}
 func (p *partRun) openSources(w *worker, choose *chooser, seed uint64) (err error) {
 	c := p.wl.Cell
 	open := func(choose *chooser, perS float64) (s shape.Source) {
-		base := &plain{choose: choose, n: int64(w.id), stride: int64(w.workers)}
+		base := &plain{choose: choose, n: int64(w.id), stride: int64(p.wl.senders(p.part))}
 		if perS > 0 {
 			base.pacer = NewPacer(c.Arrival, perS, int64(p.seed))
 		}

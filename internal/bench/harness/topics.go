@@ -11,12 +11,15 @@ import (
 	"rmq/internal/measure/results"
 )
 
-// FactorTopicKind in [results.Cell].Extra is [TopicsLite] for lite topics. Without it topics are ordinary ones.
+// FactorTopicKind in [results.Cell].Extra is [TopicsLite] or [TopicsBatch]. Without it topics are ordinary ones.
 const FactorTopicKind = "topic_kind"
 
 // TopicsLite selects lite topics, which share one parent topic. A message names its lite topic in a property, and
 // creates it on first use.
 const TopicsLite = "lite"
+
+// TopicsBatch selects topics with queue.type=BatchCQ.
+const TopicsBatch = "batch"
 
 // EventLiteIndex reports how long the index of lite topics needed to catch up after a load.
 const EventLiteIndex = "lite index"

@@ -248,7 +248,7 @@ func (w *worker) build(o *Op, now int64) {
 	w.msg.Topic = w.topics[m.Topic]
 	w.msg.QueueID = int32(m.Queue)
 	if w.sized == nil {
-		w.payload.Fill(w.body, seq, w.clock.mono+due)
+		w.msg.Body = w.payload.Fill(w.body, seq, w.clock.mono+due)
 	} else {
 		w.fillSized(o, m)
 	}
@@ -321,12 +321,16 @@ func (w *worker) limitBytes(made int64) {
 func (w *worker) drain() int {
 	n := 0
 	stored := int64(0)
+	recorded := 0 // of the next messages, together with an earlier one
 	for o := w.in.take(); o != nil; n++ {
+		if recorded == 0 {
+			w.rec.tick(o.acked)
+			recorded = w.rec.addRun(o, w.id)
+		}
+		recorded--
 		next := o.next
 		o.next = nil
 		o.busy = false
-		w.rec.tick(o.acked)
-		w.rec.add(o, w.id)
 		w.book(o)
 		if o.Err == nil {
 			stored++

@@ -54,6 +54,9 @@ type Workload struct {
 	Patience   time.Duration // for each of: creating the topics, their first messages, that start; 0: no bound
 	Timeout    time.Duration // for a system to come back after the fault of its cell; 0: 3 minutes
 
+	// NeighbourCommand starts a process that calls [ServeNeighbour]; nil: the low-rate producer stays in this one.
+	NeighbourCommand []string `json:"-"`
+
 	everyQueue bool // a new target first gets one message for each queue
 	scratch    bool // see Config.Scratch
 	unmeasured bool // load that warms a server up: nothing is read back

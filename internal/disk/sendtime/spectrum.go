@@ -47,10 +47,13 @@ func NewSpectrum() Spectrum {
 }
 
 // Add counts one send.
-func (s Spectrum) Add(latency int64, parts *Parts) {
+func (s Spectrum) Add(latency int64, parts *Parts) { s.AddEqual(1, latency, parts) }
+
+// AddEqual adds n sends of one latency. parts is their sum.
+func (s Spectrum) AddEqual(n, latency int64, parts *Parts) {
 	v := uint64(min(max(latency, 0), 1<<topBits-1))
 	shift := max(0, bits.Len64(v)-bandBits-1)
-	s[shift<<bandBits+int(v>>shift)].add(1, latency, parts)
+	s[shift<<bandBits+int(v>>shift)].add(n, n*latency, parts)
 }
 
 // Merge adds the sends of other, which may be nil.

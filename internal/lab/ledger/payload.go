@@ -32,10 +32,23 @@ type Payload struct {
 	rand  int      // bytes of filler that are from the pad; the rest are zeros
 	pad   []byte   // rand + 64 KiB
 	sums  []uint32 // of the filler, by piece of the pad: a power of two
+
+	fillers [][]byte // if there are several texts, they replace the pad, and each has one of sums
 }
 
-// NewPayloadOf makes bodies from a text of HeaderBytes or more. The header replaces the beginning of the text.
-func NewPayloadOf(runID uint64, text []byte) *Payload {
+// NewPayloadOf makes bodies from texts, in turn. The header replaces the beginning of each, or all of a shorter one.
+func NewPayloadOf(runID uint64, texts ...[]byte) *Payload {
+	if len(texts) > 1 {
+		p := &Payload{runID: runID}
+		for _, text := range texts {
+			filler := text[min(HeaderBytes, len(text)):]
+			p.size = max(p.size, HeaderBytes+len(filler))
+			p.fillers = append(p.fillers, filler)
+			p.sums = append(p.sums, crc32.ChecksumIEEE(filler))
+		}
+		return p
+	}
+	text := texts[0]
 	filler := text[HeaderBytes:]
 	return &Payload{
 		runID: runID,
@@ -85,11 +98,18 @@ func PayloadFrom(of ring.Bodies) *Payload {
 // Body returns a buffer for Fill, its zeros in place.
 func (p *Payload) Body() []byte { return make([]byte, p.size) }
 
-// Fill makes b the body of message seq. b came from Body.
-func (p *Payload) Fill(b []byte, seq, dueMono int64) {
+// Fill makes the body of message seq in b, which came from Body, and returns it. It is all of b unless there are several texts.
+func (p *Payload) Fill(b []byte, seq, dueMono int64) []byte {
+	if p.fillers != nil {
+		i := seq % int64(len(p.fillers))
+		b = append(b[:HeaderBytes], p.fillers[i]...)
+		putHeader(b, p.runID, seq, dueMono, p.sums[i])
+		return b
+	}
 	piece := pieceOf(seq, len(p.sums))
 	copy(b[HeaderBytes:HeaderBytes+p.rand], p.pad[piece*padStep:])
 	putHeader(b, p.runID, seq, dueMono, p.sums[piece])
+	return b
 }
 
 func putHeader(b []byte, runID uint64, seq, dueMono int64, fillerSum uint32) {

@@ -29,6 +29,9 @@ var (
 	notEngine   = &Need{"brokers", useWire, func(t Target) bool { return t.Networked || !t.Stores }}
 	readable    = &Need{"brokers that store messages", useWire, func(t Target) bool { return t.Networked && t.Stores }}
 	rawRequests = &Need{"brokers of RocketMQ", useWire, func(t Target) bool { return RawRequests.Of(t.Driver) }}
+	compressing = &Need{"a client that compresses batches", "use --driver=rmq, kafka or pulsar", func(t Target) bool {
+		return Compresses.Of(t.Driver) || External.Of(t.Driver)
+	}}
 	engineAlone = &Need{"the engine in this process", "use --driver=embedded", func(t Target) bool { return t.Driver == Embedded }}
 	ownStore    = &Need{"a store that rmqbench opens", useOwnWire, func(t Target) bool { return t.Stores && !t.Running }}
 	ownServers  = &Need{"brokers that rmqbench starts", useOwnWire, func(t Target) bool { return t.Networked && !t.Running }}

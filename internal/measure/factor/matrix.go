@@ -49,6 +49,7 @@ func (c Choice) cross(cells []Levels, given Given) (out []Levels, _ error) {
 			continue
 		}
 		applied = true
+		first := len(out)
 		for _, level := range c.Levels {
 			next := maps.Clone(cell)
 			switch {
@@ -59,7 +60,10 @@ func (c Choice) cross(cells []Levels, given Given) (out []Levels, _ error) {
 			default:
 				next[c.Name] = level
 			}
-			out = append(out, next)
+			// Two levels may mean the same for a driver.
+			if c.apply == nil || !slices.ContainsFunc(out[first:], func(other Levels) bool { return maps.Equal(other, next) }) {
+				out = append(out, next)
+			}
 		}
 	}
 	if !applied && c.nowhere != "" && len(c.Varied()) > 0 {

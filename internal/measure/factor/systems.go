@@ -39,6 +39,7 @@ const (
 	NoQueues                       // it has neither topics nor queues
 	NoSegments                     // --segment has no counterpart
 	PicksQueues                    // its client or server chooses the queue of a message, at least with one setting
+	Compresses                     // its client can compress a batch as a whole
 )
 
 // System describes a level of the factor driver. Reports need it without linking the driver.
@@ -57,18 +58,18 @@ type Guarantee struct{ Class, Note string }
 var systems = []System{
 	{Name: Embedded, label: "embedded driver", Traits: RMQ | InProcess},
 	{Name: Wire, label: "rmq, raw requests", Traits: RMQ | NameServer | Remoting | Pops | RawRequests},
-	{Name: Ours, label: "rmq", Traits: RMQ | NameServer | Remoting | Pops},
+	{Name: Ours, label: "rmq", Traits: RMQ | NameServer | Remoting | Pops | Compresses},
 	{Name: OursJava, label: "rmq, Java client", Traits: RMQ | PicksQueues | NoSegments},
 	{Name: OursGRPC, label: "rmq, Java gRPC client", Traits: RMQ | PicksQueues | NoSegments},
 	{Name: GRPC, label: "gRPC", Traits: RMQ | NameServer | Pops | PicksQueues},
 	{Name: Null, label: "null driver", Colour: 6, Traits: Discards | InProcess},
 	{Name: NullServer, label: "null server", Colour: 6, Traits: Discards | Remoting | RawRequests},
 
-	{Name: "kafka", Colour: 1, Traits: Lingers},
+	{Name: "kafka", Colour: 1, Traits: Lingers | Compresses},
 	{Name: "nats", Colour: 2, Traits: NeedsSearch | PicksQueues},
 	{Name: "rabbitmq", Colour: 3, Traits: NeedsSearch | PicksQueues},
 	{Name: "artemis", Colour: 7, Traits: StartsSlowly},
-	{Name: "pulsar", Colour: 5, Traits: Lingers | StartsSlowly | PicksQueues},
+	{Name: "pulsar", Colour: 5, Traits: Lingers | StartsSlowly | PicksQueues | Compresses},
 	{
 		Name: "rocketmq", Colour: 4, Traits: NameServer | Remoting | Pops,
 		Weaker: map[string]Guarantee{"D5": {Class: "D3s"}}, // its controller mode: only the master flushes

@@ -2,7 +2,6 @@ package factor
 
 import (
 	"cmp"
-	"os"
 	"strings"
 
 	"rmq/internal/measure/shape"
@@ -143,7 +142,7 @@ var Table = []*Factor{
 		parse: oneOf("each", "batch", "none"), Consumes: true,
 	},
 	{
-		Name: "payload", Group: Producers, Help: "`files` to use as the body, but for its first 32 bytes",
+		Name: "payload", Group: Producers, Help: "`files` to use as the body, but for its first 32 bytes; each line of a .jsonl, or each piece of --size, is one",
 		Local: true, apply: applyPayload, Implied: func(func(string) string) string { return "random" },
 	},
 	{
@@ -166,14 +165,22 @@ var Table = []*Factor{
 		Needs: ownServers, Local: true, applies: replicated, nowhere: noReplicas,
 	},
 	{
-		Name: "topic_kind", Group: Producers, Help: "`kinds` of topics: ordinary, lite (default lite above 100000 topics)",
-		Neutral: "ordinary", Blank: true, parse: oneOf("ordinary", "lite"), Needs: notEngine,
+		Name: "topic_kind", Group: Producers, Help: "`kinds` of topics: ordinary, batch (queue.type=BatchCQ), lite (default lite above 100000 topics)",
+		Neutral: "ordinary", Blank: true, parse: oneOf("ordinary", "batch", "lite"), Needs: notEngine,
 		apply: func(c Levels, level string, given Given) {
+			if level == "batch" && IsOther(c["driver"]) {
+				return // other systems have one kind for both
+			}
 			c["topic_kind"] = level
-			if !given("queues") {
+			if level == "lite" && !given("queues") {
 				c["queues"] = "1"
 			}
 		},
+	},
+	{
+		Name: "compression", Group: Producers, Help: "`ways` in which clients compress a batch as a whole: none, lz4, zstd",
+		Default: "none", Neutral: "none", parse: oneOf("none", "lz4", "zstd"), label: except("%s batches", "none", "no compression"),
+		Needs: compressing,
 	},
 	{
 		Name: "batch", Group: Producers, Help: "`numbers` of messages per request",
@@ -275,8 +282,11 @@ var Table = []*Factor{
 func applyPayload(c Levels, path string, given Given) {
 	c["payload"] = path
 	c["entropy"] = "0"
-	if st, err := os.Stat(path); err == nil && !given("size") { // the plan rejects a file that cannot be read
-		c["size"] = FormatSize(st.Size())
+	if given("size") {
+		return
+	}
+	if bodies, err := shape.ReadBodies(path, 0); err == nil { // the plan rejects a file that cannot be read
+		c["size"] = FormatSize(int64(shape.MeanSize(bodies)))
 	}
 }
 

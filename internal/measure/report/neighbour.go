@@ -12,10 +12,10 @@ const neighbourLead = "The modest producer sends on a schedule, over a connectio
 
 // neighbour returns the figures of the cell's modest producer; nil without one.
 func (v *cellView) neighbour() *results.NeighbourSummary {
-	if v.Closed == nil {
+	if v.any() == nil {
 		return nil
 	}
-	return v.Closed.Neighbour
+	return v.any().Neighbour
 }
 
 // whose begins the name of a cell's own latency, where it could be taken for that of a modest producer.
@@ -62,7 +62,7 @@ func (r *Renderer) neighbourTable() *page.Block {
 		row := t.Row()
 		row.Left("setting", v.Name)
 		row.Left("durability", v.class())
-		row.Right("bulk msg/s", v.marked(taken(v.Closed)))
+		row.Right("bulk msg/s", v.marked(taken(v.any())))
 		if spread := countSpread(v.rate()); spread != "" {
 			row.Left("spread", spread)
 		}

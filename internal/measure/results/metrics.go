@@ -97,6 +97,8 @@ func (c Cell) Metrics() []string {
 	switch {
 	case c.SearchesRate():
 		return append(ofFault, FactorObjective, "tput")
+	case c.NeighbourPerS() > 0 && c.FixedRate():
+		return append(ofFault, MetricNeighbourP99, "p99")
 	case c.NeighbourPerS() > 0:
 		return append(ofFault, MetricNeighbourP99, "tput")
 	case !c.FixedRate():
@@ -159,7 +161,7 @@ func (m Metric) in(p Part) Metric {
 func ofNeighbour(m Metric, f *flaw) Metric {
 	m.needs = func(c Cell) bool { return c.NeighbourPerS() > 0 }
 	m.flaw = f
-	return m.in(PartClosed)
+	return m
 }
 
 func ofTrial(m Metric, f *flaw) Metric {

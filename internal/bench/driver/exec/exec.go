@@ -35,6 +35,8 @@ type Open struct {
 	Repl    string `json:"repl"`    // none, async, sync, raft
 	Queues  int    `json:"queues"`  // of each topic
 	Linger  string `json:"linger"`  // how long to wait for more messages to send together: 0s, 5ms
+	// Compression is that of whole batches: lz4 or zstd; "": none.
+	Compression string `json:"compression,omitempty"`
 }
 
 // System implements [peer.System] for a program that brings its server along, or finds it at --target.
@@ -152,6 +154,8 @@ func open(ctx context.Context, name string, cmd *exec.Cmd, in io.WriteCloser, ou
 		Repl:    c.Repl,
 		Queues:  c.Queues,
 		Linger:  peer.Linger(c).String(),
+
+		Compression: c.Extra[harness.FactorCompression],
 	})
 	if err != nil {
 		return nil, err

@@ -59,7 +59,7 @@ func (system) Describe(home string, c results.Cell) results.Target {
 		Config: map[string]string{
 			"acks":               "all",
 			"linger":             peer.Linger(c).String(),
-			"compression":        "none",
+			"compression":        compression(c),
 			"enable.idempotence": "true", // the default of its clients
 		},
 		JVM: "-Xmx" + heap + " -XX:+UseG1GC " + collector,
@@ -76,6 +76,12 @@ func (system) Describe(home string, c results.Cell) results.Target {
 	}
 	return t
 }
+
+// compression returns the compression.type of a cell.
+func compression(c results.Cell) string { return cmp.Or(c.Extra[harness.FactorCompression], "none") }
+
+// codecs have the client's default levels.
+var codecs = map[string]kgo.CompressionCodec{"none": kgo.NoCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression()}
 
 // factorBatchSize is the most bytes of a batch; without it the client's 1 MB.
 const factorBatchSize = "batch_size"
@@ -297,7 +303,7 @@ func (k *client) connect(linger time.Duration, more ...kgo.Opt) (peer.Producer, 
 		kgo.SeedBrokers(k.seeds...),
 		kgo.RequiredAcks(kgo.AllISRAcks()),
 		kgo.ProducerLinger(linger),
-		kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.ProducerBatchCompression(codecs[compression(k.cell)]),
 		kgo.MaxBufferedRecords(1 << 16),
 	}
 	if size := k.cell.Bytes(factorBatchSize); size > 0 {

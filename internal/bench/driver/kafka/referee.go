@@ -43,6 +43,9 @@ const (
 
 // Tool implements [peer.Refereed]. The tool has no window, so the size of its buffer bounds the messages in flight.
 func (system) Tool(c results.Cell) *peer.Tool {
+	if c.Extra[harness.FactorCompression] != "" {
+		return nil // it would compress other bodies than those of the cell
+	}
 	connections := harness.Connections(c)
 	window := c.Producers * c.Window / connections
 	buffer := window*(c.SizeBytes+recordOverhead) + batchOverhead

@@ -52,6 +52,7 @@ func unsupported(format string, args ...any) error {
 func (d *Driver) Abilities() harness.DriverAbilities {
 	can := harness.DriverAbilities{Can: d.Can, Shared: d.Shared, Keeps: d.Keeps, Cold: d.Cold, Compiles: d.compiles, Referee: d.referee}
 	can.Turn = d.turn
+	can.Join = d.joinApart
 	can.Version = func(c results.Cell) string { return fmt.Sprint(d.described(c)) }
 	if t, ok := d.System.(Tunable); ok {
 		can.Settings = t.Settings

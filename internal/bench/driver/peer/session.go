@@ -42,6 +42,10 @@ type session struct {
 
 // Abilities has no CaughtUp: an acknowledgement from a group already means that a majority has the message.
 func (s *session) Abilities() harness.SessionAbilities {
+	var remote harness.Remote
+	if _, apart := s.client.(Apart); !apart {
+		remote = harness.Remote{Driver: s.driver.Name(), Address: s.addr}
+	}
 	return harness.SessionAbilities{
 		Lanes:   s.lanes,
 		BySlot:  true,
@@ -50,6 +54,7 @@ func (s *session) Abilities() harness.SessionAbilities {
 		Fault:   s.fault,
 
 		Neighbour: s.neighbour,
+		Remote:    remote,
 	}
 }
 
@@ -105,6 +110,15 @@ func (s *session) neighbour(ops []*harness.Op) (harness.Sender, error) {
 	n := s.newSender(ops)
 	n.lanes = []Producer{p}
 	return n, nil
+}
+
+// joinApart implements [harness.DriverAbilities].Join.
+func (d *Driver) joinApart(ctx context.Context, c harness.Config, address string, ops []*harness.Op) (harness.Sender, error) {
+	s := &session{driver: d, cell: c, addr: address, group: run.New(ctx, d.Name())}
+	if err := s.connect(ctx); err != nil {
+		return nil, err
+	}
+	return s.neighbour(ops)
 }
 
 // newSender adds a sender that has no connections yet.

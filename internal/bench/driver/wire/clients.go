@@ -12,6 +12,7 @@ import (
 	"rmq/internal/lab/repeat"
 	"rmq/internal/measure/factor"
 	"rmq/message"
+	"rmq/remoting/protocol"
 )
 
 // clients sends the messages of one worker as applications do: through package client, with a client of its own for
@@ -33,7 +34,7 @@ type clients struct {
 // clientMessage is the driver's side of one message in flight through package client.
 type clientMessage struct {
 	size int64 // its approximate bytes in the log
-	done product.SendCallback
+	done product.ReceiptCallback
 
 	// A replay names the queue.
 	queue   int
@@ -45,6 +46,9 @@ const (
 	clientTimeout = 10 * time.Second
 	closeTimeout  = 10 * time.Second
 )
+
+// compressions has the levels of [harness.FactorCompression].
+var compressions = map[string]protocol.Compression{"lz4": protocol.CompressionLZ4, "zstd": protocol.CompressionZstd}
 
 // batches reports whether the clients batch the messages that wait for an answer.
 func (s *session) batches() bool {
@@ -60,6 +64,7 @@ func (s *session) newClients(ctx context.Context, ops []*harness.Op, how shape) 
 		batches:  how.autoBatch,
 		route:    s.lead.route.Load(),
 	}
+	compression := compressions[s.cell.Cell.Extra[harness.FactorCompression]]
 	for range how.lanes {
 		c, err := s.newClient()
 		if err != nil {
@@ -78,6 +83,9 @@ func (s *session) newClients(ctx context.Context, ops []*harness.Op, how shape) 
 			MaxInFlight:   len(ops),
 			Timeout:       clientTimeout,
 			CompressBytes: -1,
+
+			Compression:     compression,
+			CompressBatches: compression != 0,
 			// A retried message may be stored twice, and the read-back would report that.
 			Retries: -1,
 		})
@@ -89,7 +97,7 @@ func (s *session) newClients(ctx context.Context, ops []*harness.Op, how shape) 
 
 	for i, op := range ops {
 		m := &n.messages[i]
-		m.done = func(_ *product.SendResult, err error) {
+		m.done = func(_ product.Receipt, err error) {
 			n.answered(op, m.size, err)
 		}
 		if s.cell.Cell.Extra[factor.Replay] != "" {
@@ -184,7 +192,7 @@ func (n *clients) Send(ops []*harness.Op) {
 		n.next++
 		m := &n.messages[op.Slot]
 		producer := n.producers[lane%len(n.producers)]
-		if err := producer.SendAsync(n.s.ctx, n.content(op, i), m.done, m.options...); err != nil {
+		if err := producer.Submit(n.s.ctx, n.content(op, i), m.done, m.options...); err != nil {
 			n.answered(op, m.size, err)
 		}
 	}

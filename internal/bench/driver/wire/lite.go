@@ -3,6 +3,7 @@ package wire
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"rmq/internal/bench/harness"
@@ -15,10 +16,14 @@ func (s *session) attributes() string {
 	if harness.Lite(s.cell.Cell) {
 		return "+message.type=LITE"
 	}
+	var all []string
 	if s.driver.GRPC != nil {
-		return "+message.type=NORMAL" // Apache's proxy rejects topics without a type
+		all = append(all, "+message.type=NORMAL") // Apache's proxy rejects topics without a type
 	}
-	return ""
+	if s.cell.Cell.Extra[harness.FactorTopicKind] == harness.TopicsBatch {
+		all = append(all, "+queue.type=BatchCQ")
+	}
+	return strings.Join(all, ",")
 }
 
 // Indexed waits for the index of a broker of ours. It counts the lite topics: a broker that ignores their names would

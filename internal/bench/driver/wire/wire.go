@@ -90,7 +90,7 @@ func (d Driver) Name() string {
 
 // Abilities declares Shared, Settings and Turn.
 func (d Driver) Abilities() harness.DriverAbilities {
-	return harness.DriverAbilities{Shared: d.Shared, Settings: d.Settings, Turn: d.turn}
+	return harness.DriverAbilities{Shared: d.Shared, Settings: d.Settings, Turn: d.turn, Join: d.join}
 }
 
 // turn implements [harness.DriverAbilities].Turn.
@@ -137,6 +137,44 @@ func (d Driver) Open(ctx context.Context, c harness.Config) (_ harness.Session, 
 	if build := c.Cell.Extra[results.FactorBroker]; build != "" {
 		d.Broker = builds.Broker(build)
 	}
+	s, err := d.newSession(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, s.Close())
+		}
+	}()
+
+	if s.target != "" {
+		if err := s.find(ctx); err != nil {
+			return nil, err
+		}
+		s.startGuard(ctx)
+		return s, s.findPorts(ctx)
+	}
+
+	// A running cluster that other cells measure must not take anything from the one that is started here.
+	if err := d.signal(host.SIGSTOP); err != nil {
+		return nil, err
+	}
+	if d.Null {
+		s.cluster, err = startNull(ctx, d, c)
+		return s, err
+	}
+	if s.cluster, err = startOwn(ctx, d, s.client, c); err != nil {
+		return nil, err
+	}
+	s.lead.found(s.cluster.brokers[0])
+	if err := s.makeTopics(ctx); err != nil {
+		return nil, err
+	}
+	return s, s.findPorts(ctx)
+}
+
+// newSession returns a session without a cluster.
+func (d Driver) newSession(ctx context.Context, c harness.Config) (_ *session, err error) {
 	workers := max(1, c.Workers)
 	s := &session{
 		driver: d,
@@ -165,39 +203,34 @@ func (d Driver) Open(ctx context.Context, c harness.Config) (_ harness.Session, 
 	if err != nil {
 		return nil, err
 	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, s.Close())
-		}
-	}()
-
 	s.topics = cluster.Topics{Client: s.client, Names: c.Topics, Queues: c.Cell.Queues}
 	s.background = run.New(s.ctx, "wire/ports")
+	return s, nil
+}
 
-	if s.target != "" {
-		if err := s.find(ctx); err != nil {
-			return nil, err
-		}
-		s.startGuard(ctx)
-		return s, s.findPorts(ctx)
+// join implements [harness.DriverAbilities].Join.
+func (d Driver) join(ctx context.Context, c harness.Config, address string, ops []*harness.Op) (harness.Sender, error) {
+	s, err := d.newSession(ctx, c)
+	if err != nil {
+		return nil, err
 	}
+	s.target = address
+	if s.cluster, err = findCluster(ctx, s.client, address, c.Cell.Extra[factor.Cluster]); err != nil {
+		return nil, err
+	}
+	return s.neighbour(ops)
+}
 
-	// A running cluster that other cells measure must not take anything from the one that is started here.
-	if err := d.signal(host.SIGSTOP); err != nil {
-		return nil, err
+// remote implements [harness.SessionAbilities].Remote. Keys and the guard of a running cluster stay in this process.
+func (s *session) remote() harness.Remote {
+	d := &s.driver
+	switch {
+	case d.Null || d.GRPC != nil || d.TLS != nil || d.Credentials != (auth.Credentials{}) || s.guard != nil || s.nameServers() == "":
+		return harness.Remote{}
+	case d.Clients:
+		return harness.Remote{Driver: factor.Ours, Address: s.nameServers()}
 	}
-	if d.Null {
-		s.cluster, err = startNull(ctx, d, c)
-		return s, err
-	}
-	if s.cluster, err = startOwn(ctx, d, s.client, c); err != nil {
-		return nil, err
-	}
-	s.lead.found(s.cluster.brokers[0])
-	if err := s.makeTopics(ctx); err != nil {
-		return nil, err
-	}
-	return s, s.findPorts(ctx)
+	return harness.Remote{Driver: factor.Wire, Address: s.nameServers()}
 }
 
 // session loads one cluster. It implements [harness.Session].
@@ -246,6 +279,7 @@ func (s *session) Abilities() harness.SessionAbilities {
 
 		Neighbour:         s.neighbour,
 		NeighbourReorders: s.driver.Clients,
+		Remote:            s.remote(),
 	}
 	if s.cluster.own != nil && s.driver.GRPC == nil && s.driver.turn(s.cell.Cell) > 0 {
 		can.Next = s.next

@@ -37,7 +37,11 @@ func (p *pulled) addMembers(r *message.Record, at int, from int64, sub *subscrip
 				continue
 			}
 		}
-		p.records = append(p.records, pulledRecord{offset, int32(at), r.Size, false})
+		place := pulledRecord{offset: offset, at: int32(at), size: r.Size}
+		if !compressed {
+			place.mark = b.Mark(int(offset - r.QueueOffset))
+		}
+		p.records = append(p.records, place)
 	}
 	added := len(p.records) - before
 	p.memory += added * len(r.Properties) // each gets a copy
@@ -54,13 +58,16 @@ func fillMembers(all []MessageExt, places []pulledRecord, r *message.Record) (n,
 	b := innerBatches.Get().(*message.InnerBatch)
 	defer putInnerBatch(b)
 	model := all[0]
-	if err := b.Open(r); err != nil {
+	compressed := r.SysFlag.Has(message.FlagCompressed)
+	if !compressed {
+		b.Resume(r, int(places[0].offset-r.QueueOffset), int(places[n-1].offset-r.QueueOffset), places[0].mark)
+	} else if err := b.Open(r); err != nil {
 		model.BodyErr = fmt.Errorf("batch of message %s: %w", model.OffsetID(), err)
-	} else {
+	}
+	if model.BodyErr == nil {
 		model.SysFlag = b.SysFlag()
 	}
 
-	compressed := r.SysFlag.Has(message.FlagCompressed)
 	size := 0
 	for _, place := range places[:n] {
 		if model.BodyErr == nil {

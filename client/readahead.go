@@ -25,7 +25,8 @@ type pulled struct {
 type pulledRecord struct {
 	offset   int64 // in its queue
 	at, size int32
-	sibling  bool // of the record before it, see [message.Siblings]
+	mark     int32 // of a member that is not compressed
+	sibling  bool  // of the record before it, see [message.Siblings]
 }
 
 // verifyPulled returns the records of body that sub wants, the number of sound ones, and the queue offset after those.
@@ -55,7 +56,7 @@ func verifyPulled(body []byte, q MessageQueue, from int64, sub *subscription) (p
 		// Brokers compare only the hashes of tags, which can collide.
 		wanted := sub.tags == nil || sub.wants(r.Properties.Get(message.PropTags))
 		if wanted {
-			p.records = append(p.records, pulledRecord{r.QueueOffset, int32(at), r.Size, false})
+			p.records = append(p.records, pulledRecord{r.QueueOffset, int32(at), r.Size, 0, false})
 			p.compressed = p.compressed || r.SysFlag.Has(message.FlagCompressed)
 		}
 		at += int(r.Size)
@@ -64,7 +65,7 @@ func verifyPulled(body []byte, q MessageQueue, from int64, sub *subscription) (p
 			continue
 		}
 		for rec := siblings.Next(body[at:]); rec != nil && rec.Sound(); rec = siblings.Next(body[at:]) {
-			p.records = append(p.records, pulledRecord{next, int32(at), int32(len(rec)), true})
+			p.records = append(p.records, pulledRecord{next, int32(at), int32(len(rec)), 0, true})
 			sound++
 			next++
 			at += len(rec)

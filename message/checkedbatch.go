@@ -100,7 +100,7 @@ type knownProperties struct {
 
 // has reports whether props are known, and learns them if not.
 func (k *knownProperties) has(props Properties) bool {
-	if k.matches(props) || k.last != nil && string(props) == string(k.last) {
+	if k.last != nil && string(props) == string(k.last) || k.matches(props) {
 		return true
 	}
 	uniq, _, _ := props.Scan()

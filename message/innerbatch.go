@@ -87,7 +87,8 @@ type InnerBatch struct {
 	rec     Record
 	count   int
 	items   []byte
-	starts  []int32 // of each item, and the end of the last; empty after Skim of a bare batch
+	starts  []int32 // of each item from first on, and the end of the last; empty after Skim of a bare batch
+	first   int
 	keys    BatchKeys
 	counter int    // at the end of keys.First
 	shared  []byte // the properties that follow those of each member
@@ -113,10 +114,27 @@ func (b *InnerBatch) Open(r *Record) error {
 // Skim is Open for a caller that needs only the properties of the members. It mostly need not read or decompress the items.
 func (b *InnerBatch) Skim(r *Record) error {
 	b.openHead(r)
-	if r.Flag == flagBare && b.keys.First != nil {
+	if b.Bare() {
 		return nil
 	}
 	return b.openItems()
+}
+
+// Bare reports whether the record states that no item has properties.
+func (b *InnerBatch) Bare() bool { return b.rec.Flag == flagBare && b.keys.First != nil }
+
+// Mark returns the place of member i for [InnerBatch.Resume].
+func (b *InnerBatch) Mark(i int) int32 { return b.starts[i-b.first] }
+
+// Resume is Open for the members from first to last of an uncompressed record that was open before. mark is that of the first.
+func (b *InnerBatch) Resume(r *Record, first, last int, mark int32) {
+	b.openHead(r)
+	b.items, b.first = r.Body, first
+	for range last - first + 1 {
+		b.starts = append(b.starts, mark)
+		mark += int32(RecordSize(b.items[mark:]))
+	}
+	b.starts = append(b.starts, mark)
 }
 
 // Close drops the references to the record.
@@ -129,7 +147,7 @@ func (b *InnerBatch) Close() {
 func (b *InnerBatch) openHead(r *Record) {
 	b.rec = *r
 	b.count = r.Count()
-	b.starts = b.starts[:0]
+	b.starts, b.first = b.starts[:0], 0
 	b.keys = BatchKeys{}
 	b.shared = b.shared[:0]
 	r.Properties.Each(func(name, value []byte) bool {
@@ -162,7 +180,7 @@ func (b *InnerBatch) openItems() error {
 		switch {
 		case len(own) > most:
 			complaint = "its properties are too long"
-		case len(own) > 0 && b.rec.Flag == flagBare && b.keys.First != nil:
+		case len(own) > 0 && b.Bare():
 			complaint = "it has properties, and its record is marked as having none"
 		}
 		if complaint != "" {
@@ -214,6 +232,7 @@ func (b *InnerBatch) Item(i int) (flag int32, body []byte, own Properties) {
 	if len(b.starts) == 0 {
 		return 0, nil, nil
 	}
+	i -= b.first
 	item := b.items[b.starts[i]:b.starts[i+1]:b.starts[i+1]]
 	end := itemOffBody + int(binary.BigEndian.Uint32(item[itemOffBodyLen:]))
 	return int32(binary.BigEndian.Uint32(item[itemOffFlag:])), item[itemOffBody:end:end], item[end+2:]
@@ -323,9 +342,11 @@ func (b *InnerBatch) IndexKeys() iter.Seq[[]byte] {
 		var key [maxKeyBytes]byte
 		derived := key[:copy(key[:], b.keys.First)]
 		stem := -1
-		for i := range b.count {
+		for i := 0; i < b.count; i++ {
 			var uniq, keys []byte
-			if len(b.starts) > 0 {
+			if b.Bare() {
+				i = min(i+^(b.counter+i)&0xFF, b.count-1) // the last member with this stem
+			} else {
 				_, _, own := b.Item(i)
 				uniq, keys, _ = own.Scan()
 			}

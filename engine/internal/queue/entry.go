@@ -46,14 +46,15 @@ func (t *Table) EntryOf(pos int64, r *message.Record) format.CQEntry {
 // MemberTags appends the third field of the entries of an inner batch. One that cannot be read keeps its offsets, so that readers
 // meet the corruption.
 func MemberTags(dst []int64, b *message.InnerBatch, readable bool) []int64 {
+	if !readable || b.Bare() {
+		return append(dst, make([]int64, b.Len())...)
+	}
 	var last []byte
 	var hash int64
 	for i := range b.Len() {
-		if readable {
-			_, _, own := b.Item(i)
-			if tags := own.Get(message.PropTags); string(tags) != string(last) {
-				last, hash = tags, message.TagHash(tags)
-			}
+		_, _, own := b.Item(i)
+		if tags := own.Get(message.PropTags); string(tags) != string(last) {
+			last, hash = tags, message.TagHash(tags)
 		}
 		dst = append(dst, hash)
 	}

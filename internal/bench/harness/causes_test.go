@@ -78,7 +78,7 @@ func TestTimingAllocatesNothing(t *testing.T) {
 	var way sendtime.Way
 	require.Zero(t, testing.AllocsPerRun(1000, func() {
 		CompleteTimed(op, &sendtime.Timing{Parts: sendtime.Parts{sendtime.Sync: 1}}, &way)
-		rec.add(op.owner.take(), 0)
+		rec.add(op.owner.take()[0], 0)
 	}))
 	require.True(t, rec.timed)
 }

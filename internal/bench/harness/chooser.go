@@ -111,6 +111,9 @@ func (c *chooser) pick() (topic int, queue int32) {
 	x := c.rng.Uint64()
 	if c.prob == nil {
 		i, _ := bits.Mul64(x, c.topics*c.queues)
+		if c.topics == 1 {
+			return 0, int32(i) // without a division
+		}
 		return int(i / c.queues), int32(i % c.queues)
 	}
 

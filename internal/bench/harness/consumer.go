@@ -21,6 +21,7 @@ import (
 type consumer struct {
 	p        *partRun
 	group    int
+	bursts   bool         // see partRun.bursts
 	got      atomic.Int64 // messages of this run
 	seqs     ledger.Set   // their numbers
 	twice    atomic.Int64 // duplicates among them
@@ -29,21 +30,26 @@ type consumer struct {
 	inWindow int64                   // messages that arrived during the measured phase
 	fresh    atomic.Int64            // those among them that were no duplicates
 	outside  int64                   // samples beyond the histogram
+	now      int64                   // of the clock, when it was read last
+	untimed  int64                   // messages since then
 	ended    atomic.Bool             // the result has been collected: take ignores further messages
 }
 
 // newConsumer implements Config.GroupConsumer.
 func (p *partRun) newConsumer(group int) func(body []byte) {
 	c := &consumer{
-		p:     p,
-		group: group,
-		e2e:   results.NewHistogram(),
+		p:      p,
+		group:  group,
+		bursts: p.bursts(),
+		e2e:    results.NewHistogram(),
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.consumers = append(p.consumers, c)
 	return c.take
 }
+
+const timedEvery = 16
 
 // take records a message. The window can move while it is open, so take loads both ends each time.
 func (c *consumer) take(body []byte) {
@@ -68,7 +74,13 @@ func (c *consumer) take(body []byte) {
 
 	// The rate counts messages by their arrival, the latency by their due time.
 	due := ledger.DueOf(body) - c.p.clock.mono
-	now := c.p.clock.now()
+	// Under a deep window one message in timedEvery stands for the latency of them all.
+	weight := int64(0)
+	if c.untimed++; c.untimed == timedEvery || !c.bursts {
+		weight, c.untimed = c.untimed, 0
+		c.now = c.p.clock.now()
+	}
+	now := c.now
 	if now >= c.p.win.closed.Load() {
 		return
 	}
@@ -80,8 +92,8 @@ func (c *consumer) take(body []byte) {
 		}
 	}
 	measured := due >= t0 && due < t1
-	if measured && c.e2e.RecordValue(max(0, now-due)) != nil {
-		c.outside++
+	if measured && weight > 0 && c.e2e.RecordValues(max(0, now-due), weight) != nil {
+		c.outside += weight
 	}
 	if a := c.p.win.allowance; a != nil {
 		a.charge(now-due, now, true)

@@ -3,6 +3,8 @@ package harness
 import (
 	"context"
 	"fmt"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -159,7 +161,6 @@ type Op struct {
 	acked int64  // ns of the part's clock; also set for a failure
 	busy  bool   // in flight; only the worker touches it
 	owner *inbox // receives it on completion
-	next  *Op    // link in the inbox
 
 	held  bool           // it waited in the generator behind other messages
 	timed bool           // see CompleteTimed
@@ -175,7 +176,7 @@ func (o *Op) Seq() int64 { return o.seq }
 func (o *Op) Complete() {
 	b := o.owner
 	const golden = 0x9E3779B97F4A7C15 // picks one in 64 on every connection
-	if b.bursts && o.Err == nil && uint64(o.seq)*golden>>58 != 0 && b.head.Load() != nil {
+	if b.bursts && o.Err == nil && uint64(o.seq)*golden>>58 != 0 && b.filled.Load() {
 		o.acked = unstamped
 	} else {
 		o.acked = b.clock.now()
@@ -194,18 +195,18 @@ const burstWindow = 1024
 // completes the messages that have one. If none has, it may wait for one, but no longer than until. Call PollWith within Session.Sender.
 func PollWith(ops []*Op, poll func(until time.Time)) { ops[0].owner.poll = poll }
 
-// inbox takes completions from any goroutine and gives them to one worker in batches: a stack
-// that is linked through the messages and taken whole. The padding keeps head and idle on cache lines of their own.
+// inbox takes completions from any goroutine and gives them to one worker in batches. It is no linked list: with a deep window the
+// worker would wait for each message to come from memory.
 type inbox struct {
-	clock *clock
-	poll  func(until time.Time) // see PollWith; may be nil
-	// bursts spares most messages of a response the clock; see burstWindow.
-	bursts bool
-	_      [47]byte
-	head   atomic.Pointer[Op]
-	_      [56]byte
+	clock  *clock
+	poll   func(until time.Time) // see PollWith; may be nil
+	bursts bool                  // most messages of a response do not read the clock; see burstWindow
+	taken  []*Op                 // the last result of take
+
+	mu     sync.Mutex
+	done   []*Op
+	filled atomic.Bool // done is not empty
 	idle   atomic.Bool // the worker is in wait
-	_      [63]byte
 	wake   chan struct{}
 }
 
@@ -218,13 +219,11 @@ func newInbox(c *clock) *inbox {
 
 // push adds a completed message and wakes the worker if it is idle.
 func (b *inbox) push(o *Op) {
-	for {
-		h := b.head.Load()
-		o.next = h
-		if b.head.CompareAndSwap(h, o) {
-			break
-		}
+	b.mu.Lock()
+	if b.done = append(b.done, o); len(b.done) == 1 {
+		b.filled.Store(true)
 	}
+	b.mu.Unlock()
 
 	// Only the goroutine that clears idle sends, so the channel of capacity 1 never blocks.
 	if b.idle.Load() && b.idle.CompareAndSwap(true, false) {
@@ -232,16 +231,18 @@ func (b *inbox) push(o *Op) {
 	}
 }
 
-// take returns the completed messages, oldest first, linked through next.
-func (b *inbox) take() *Op {
-	if b.head.Load() == nil {
+// take returns the completed messages, oldest first. They are valid until the next call.
+func (b *inbox) take() []*Op {
+	if !b.filled.Load() {
 		return nil
 	}
+	b.mu.Lock()
+	b.taken, b.done = b.done, b.taken[:0]
+	b.filled.Store(false)
+	b.mu.Unlock()
 
-	// The stack has the newest on top: reverse it.
-	var first *Op
 	acked := int64(unstamped)
-	for o := b.head.Swap(nil); o != nil; {
+	for _, o := range slices.Backward(b.taken) {
 		switch {
 		case o.acked != unstamped:
 			acked = o.acked
@@ -249,12 +250,8 @@ func (b *inbox) take() *Op {
 			acked = b.clock.now()
 		}
 		o.acked = acked
-		next := o.next
-		o.next = first
-		first = o
-		o = next
 	}
-	return first
+	return b.taken
 }
 
 // wait returns when a message has completed or parkCheck has passed. It reuses the timer t. Only the worker may call it.
@@ -264,9 +261,9 @@ func (b *inbox) wait(t *time.Timer) {
 		return
 	}
 
-	// Set idle before checking head. The other way round, a push in between would wake nobody.
+	// Set idle before checking filled. The other way round, a push in between would wake nobody.
 	b.idle.Store(true)
-	if b.head.Load() != nil && b.idle.CompareAndSwap(true, false) {
+	if b.filled.Load() && b.idle.CompareAndSwap(true, false) {
 		return
 	}
 
@@ -283,7 +280,7 @@ func (b *inbox) wait(t *time.Timer) {
 
 // pollUntil lets the sender read, if it polls. Unless a message has completed, that may last until a time of the clock.
 func (b *inbox) pollUntil(at int64) {
-	if b.head.Load() != nil {
+	if b.filled.Load() {
 		at = 0
 	}
 	if b.poll != nil {

@@ -408,7 +408,7 @@ func (p *partRun) makeWorkers(ctx context.Context, session Session, topics []str
 			sleep:     p.sleep,
 			msg:       message.Message{Properties: properties(w.Tags, w.Keys)},
 		}
-		wk.in.bursts = p.part == results.PartClosed && w.Cell.Window >= burstWindow && w.Cell.Fault() == ""
+		wk.in.bursts = p.bursts()
 		if p.tally != nil {
 			wk.tally = p.tally
 			wk.ackedSeqs = nil
@@ -434,6 +434,12 @@ func (p *partRun) makeWorkers(ctx context.Context, session Session, topics []str
 		p.workers[i] = wk
 	}
 	return nil
+}
+
+// bursts reports whether most messages do without a reading of the clock; see burstWindow.
+func (p *partRun) bursts() bool {
+	c := p.wl.Cell
+	return p.part == results.PartClosed && c.Window >= burstWindow && c.Fault() == "" && !c.SearchesRate()
 }
 
 // schedule sets the window and gives every worker its recorder and its limits: the load may begin.

@@ -210,13 +210,13 @@ func (r *recorder) finish(now int64) {
 // add records a completed message.
 func (r *recorder) add(o *Op, worker int) { r.addEqual(o, 1, worker) }
 
-// addRun records a completed message, and those after it in its list that have the same times. It returns their number.
-func (r *recorder) addRun(o *Op, worker int) int {
-	n := 1
+// addRun records the first completed message, and those after it that have the same times. It returns their number.
+func (r *recorder) addRun(done []*Op, worker int) int {
+	o, n := done[0], 1
 	plain := func(o *Op) bool { return o.Err == nil && !o.timed && !o.held }
 	// The slowest messages are listed one by one, and a fault or an objective looks at each.
 	if plain(o) && !r.open && !r.amongWorst(o.acked-o.due) && r.win.allowance == nil {
-		for next := o.next; next != nil && plain(next) && next.acked == o.acked && next.sent == o.sent && next.size == o.size; next = next.next {
+		for n < len(done) && plain(done[n]) && done[n].acked == o.acked && done[n].sent == o.sent && done[n].size == o.size {
 			n++
 		}
 	}

@@ -187,14 +187,20 @@ func indexOfValue(p message.Properties, name string) int {
 	return -1
 }
 
-const hexDigits = "0123456789ABCDEF"
+// hexPairs has the two hexadecimal digits of each byte.
+var hexPairs = func() (all [256][2]byte) {
+	for i := range all {
+		all[i] = [2]byte(fmt.Appendf(nil, "%02X", i))
+	}
+	return all
+}()
 
 // hex16 writes v as 16 hexadecimal digits.
 func hex16(dst []byte, v uint64) {
 	_ = dst[15] // one bounds check for the whole loop
-	for i := 15; i >= 0; i-- {
-		dst[i] = hexDigits[v&15]
-		v >>= 4
+	for i := 14; i >= 0; i -= 2 {
+		*(*[2]byte)(dst[i:]) = hexPairs[byte(v)]
+		v >>= 8
 	}
 }
 
@@ -319,25 +325,23 @@ func (w *worker) limitBytes(made int64) {
 
 // drain records all completed messages and returns their number.
 func (w *worker) drain() int {
-	n := 0
+	done := w.in.take()
+	n := len(done)
 	stored := int64(0)
 	recorded := 0 // of the next messages, together with an earlier one
-	for o := w.in.take(); o != nil; n++ {
+	for i, o := range done {
 		if recorded == 0 {
 			w.rec.tick(o.acked)
-			recorded = w.rec.addRun(o, w.id)
+			recorded = w.rec.addRun(done[i:], w.id)
 		}
 		recorded--
-		next := o.next
-		o.next = nil
 		o.busy = false
 		w.book(o)
 		if o.Err == nil {
 			stored++
 		}
-		w.free = append(w.free, o)
-		o = next
 	}
+	w.free = append(w.free, done...)
 	if n > 0 {
 		w.inFlight -= n
 		w.pub.acked.Add(int64(n))
@@ -366,9 +370,7 @@ func (w *worker) fill(ctx context.Context, n int64) error {
 
 	for (w.n < n || w.inFlight > 0) && ctx.Err() == nil && w.err == nil {
 		acked := int64(0)
-		for o := w.in.take(); o != nil; {
-			next := o.next
-			o.next = nil
+		for _, o := range w.in.take() {
 			o.busy = false
 			w.book(o)
 			if o.Err == nil {
@@ -378,7 +380,6 @@ func (w *worker) fill(ctx context.Context, n int64) error {
 			}
 			w.free = append(w.free, o)
 			w.inFlight--
-			o = next
 		}
 		w.pub.acked.Add(acked)
 		w.pub.stored.Add(acked)
@@ -456,7 +457,7 @@ func (w *worker) keepInFlight(ctx context.Context, timer *time.Timer, end int64)
 			w.build(o, began)
 		}
 		w.flush(began)
-		if len(w.free) > 0 || w.in.head.Load() != nil {
+		if len(w.free) > 0 || w.in.filled.Load() {
 			w.in.pollUntil(0) // the next pass does not wait, and so would not read
 		}
 	}

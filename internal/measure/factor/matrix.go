@@ -49,7 +49,6 @@ func (c Choice) cross(cells []Levels, given Given) (out []Levels, _ error) {
 			continue
 		}
 		applied = true
-		first := len(out)
 		for _, level := range c.Levels {
 			next := maps.Clone(cell)
 			switch {
@@ -60,10 +59,7 @@ func (c Choice) cross(cells []Levels, given Given) (out []Levels, _ error) {
 			default:
 				next[c.Name] = level
 			}
-			// Two levels may mean the same for a driver.
-			if c.apply == nil || !slices.ContainsFunc(out[first:], func(other Levels) bool { return maps.Equal(other, next) }) {
-				out = append(out, next)
-			}
+			out = append(out, next)
 		}
 	}
 	if !applied && c.nowhere != "" && len(c.Varied()) > 0 {

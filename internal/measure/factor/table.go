@@ -168,9 +168,6 @@ var Table = []*Factor{
 		Name: "topic_kind", Group: Producers, Help: "`kinds` of topics: ordinary, batch (queue.type=BatchCQ), lite (default lite above 100000 topics)",
 		Neutral: "ordinary", Blank: true, parse: oneOf("ordinary", "batch", "lite"), Needs: notEngine,
 		apply: func(c Levels, level string, given Given) {
-			if level == "batch" && IsOther(c["driver"]) {
-				return // other systems have one kind for both
-			}
 			c["topic_kind"] = level
 			if level == "lite" && !given("queues") {
 				c["queues"] = "1"

@@ -67,7 +67,7 @@ suite-mutate: go-version #: list the statements of CELLS=./internal/wire/filter 
 
 # In memory, under a virtual clock.
 
-suite-explore: go-version #: ordered triples of events on up to three brokers; CELLS is a story, MODES a prefix of the switches
+suite-explore: go-version #: ordered triples of events on up to three brokers; CELLS is a story, MODES a part of the switches
 	n=$(if $(PARTIAL),1,$$(nproc)); seq 0 $$((n - 1)) | xargs -P $$n -I{} env GOGC=400 RMQ_SHARE={}/$$n $(RECORD) \
 		$(call suite-test,500,1,1) -tags explore $(VIRTUAL) -run TestExplore ./test/explore $(ARGS) $(RECORDED)
 

@@ -21,7 +21,7 @@ import (
 
 // TestExplore proves that acked messages are there, as often as their mode allows and never early, that no table speaks of what the log
 // lacks, and that every node comes back, whatever happens in whatever order. RMQ_ROUNDS are the stories of each setting, RMQ_CELLS plays one.
-// RMQ_MODES=failover takes all settings that begin so.
+// RMQ_MODES=failover takes all settings with that in their name.
 func TestExplore(t *testing.T) {
 	if text := os.Getenv("RMQ_CELLS"); text != "" {
 		s, err := parseStory(text)
@@ -35,8 +35,8 @@ func TestExplore(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	rows := pairwise(rand.New(rand.NewPCG(0, 0)))
 	if only := os.Getenv("RMQ_MODES"); only != "" {
-		rows = slices.DeleteFunc(allSwitches(), func(s switches) bool { return !strings.HasPrefix(s.String(), only) })
-		require.NotEmpty(t, rows, "RMQ_MODES is %q: use a prefix such as failover+sync", only)
+		rows = slices.DeleteFunc(allSwitches(), func(s switches) bool { return !strings.Contains(s.String(), only) })
+		require.NotEmpty(t, rows, "RMQ_MODES is %q: use a part of a name, such as failover+sync or batch", only)
 	}
 	first, n := share(t)
 	a := &atlas{played: map[step]int{}, refused: map[step]string{}}

@@ -60,7 +60,6 @@ func (s *session) newClients(ctx context.Context, ops []*harness.Op, how shape) 
 	n := &clients{
 		s:        s,
 		messages: make([]clientMessage, len(ops)),
-		contents: make([]product.Message, len(ops)),
 		batches:  how.autoBatch,
 		route:    s.lead.route.Load(),
 	}
@@ -168,10 +167,13 @@ func (n *clients) Encode(op *harness.Op, m *message.Message) (int, error) {
 
 // content returns the message of op, which has this place in its vector.
 func (n *clients) content(op *harness.Op, place int) *product.Message {
-	if n.batches {
-		return &n.contents[place]
+	if !n.batches {
+		place = op.Slot
 	}
-	return &n.contents[op.Slot]
+	if more := place + 1 - len(n.contents); more > 0 { // the garbage collector would scan those that are never used
+		n.contents = append(n.contents, make([]product.Message, more)...)
+	}
+	return &n.contents[place]
 }
 
 // Send implements [harness.Sender].

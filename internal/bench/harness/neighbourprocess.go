@@ -93,7 +93,7 @@ func (n *neighbourProcess) failure(err error) error {
 func (n *neighbourProcess) run(ctx context.Context, w *worker) error {
 	g := run.New(ctx, "bench/neighbour")
 	g.Go("window", func(ctx context.Context) error {
-		defer n.in.Close() // ends the load if the part fails
+		defer func() { _ = n.in.Close() }() // ends the load if the part fails
 		var last neighbourWindow
 		for mono := w.clock.mono; ctx.Err() == nil; run.Sleep(ctx, 2*time.Millisecond, nil) {
 			if now := (neighbourWindow{mono + w.base, mono + w.win.t0.Load(), mono + w.win.t1.Load()}); now != last {

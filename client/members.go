@@ -3,25 +3,17 @@ package client
 import (
 	"fmt"
 	"slices"
-	"sync"
 
 	"rmq/message"
 )
 
 // This file splits the inner batches that consumers get as the broker stores them.
 
-// innerBatches recycles readers with their buffers.
-var innerBatches = sync.Pool{New: func() any { return new(message.InnerBatch) }}
-
-func putInnerBatch(b *message.InnerBatch) {
-	b.Close()
-	innerBatches.Put(b)
-}
-
 // addMembers adds the members of r from an offset on that sub wants. r begins at this index of the body.
 func (p *pulled) addMembers(r *message.Record, at int, from int64, sub *subscription) error {
-	b := innerBatches.Get().(*message.InnerBatch)
-	defer putInnerBatch(b)
+	c := newCursor(false)
+	defer c.release()
+	b := &c.batch
 	compressed := r.SysFlag.Has(message.FlagCompressed)
 	if !compressed || sub.tags != nil { // otherwise it is decompressed once, when there is room
 		if err := b.Open(r); err != nil {
@@ -49,53 +41,59 @@ func (p *pulled) addMembers(r *message.Record, at int, from int64, sub *subscrip
 	return nil
 }
 
-// fillMembers makes a message of each of the first places that is a member of r, and returns their number. all[0] was filled from r
-// itself. bodyBytes is the memory that decompression has taken.
-func fillMembers(all []MessageExt, places []pulledRecord, r *message.Record) (n, bodyBytes int) {
+// eachMember makes c.m, which was filled from r, each of the first places that is a member of r, and calls f with it. It returns their
+// number, and the memory that their decompression has taken.
+func (c *cursor) eachMember(places []pulledRecord, r *message.Record, f func(*MessageExt)) (n, bodyBytes int) {
 	for n < len(places) && places[n].at == places[0].at {
 		n++
 	}
-	b := innerBatches.Get().(*message.InnerBatch)
-	defer putInnerBatch(b)
-	model := all[0]
+	places = places[:n]
+	b, m := &c.batch, &c.m
 	compressed := r.SysFlag.Has(message.FlagCompressed)
 	if !compressed {
 		b.Resume(r, int(places[0].offset-r.QueueOffset), int(places[n-1].offset-r.QueueOffset), places[0].mark)
 	} else if err := b.Open(r); err != nil {
-		model.BodyErr = fmt.Errorf("batch of message %s: %w", model.OffsetID(), err)
+		m.BodyErr = fmt.Errorf("batch of message %s: %w", m.OffsetID(), err)
 	}
-	if model.BodyErr == nil {
-		model.SysFlag = b.SysFlag()
+	if m.BodyErr == nil {
+		m.SysFlag = b.SysFlag()
 	}
 
-	size := 0
-	for _, place := range places[:n] {
-		if model.BodyErr == nil {
+	var memory []byte // of the messages that are kept
+	if c.keep && m.BodyErr == nil {
+		size := 0
+		for _, place := range places {
 			i := int(place.offset - r.QueueOffset)
-			_, body, _ := b.Item(i)
 			if size += b.PropertiesBytes(i); compressed {
+				_, body, _ := b.Item(i)
 				bodyBytes += len(body)
 			}
 		}
+		memory = make([]byte, 0, size+bodyBytes)
 	}
-	memory := make([]byte, 0, size+bodyBytes)
-	for k, place := range places[:n] {
-		m := &all[k]
-		*m = model
+	framing := 0 // the other bytes of a member's record, which are the same for all
+	for _, place := range places {
 		i := int(place.offset - r.QueueOffset)
-		m.QueueOffset = place.offset
-		m.CommitLogOffset += int64(i)
-		if m.BodyErr != nil {
-			continue
+		m.QueueOffset, m.CommitLogOffset = place.offset, r.PhysicalOffset+int64(i)
+		if m.BodyErr == nil {
+			m.Flag, m.Body, _ = b.Item(i)
+			if !c.keep {
+				c.properties = b.AppendProperties(c.properties[:0], i)
+				m.Properties = c.properties
+			} else {
+				if compressed {
+					m.Body = slices.Clip(append(memory, m.Body...))
+					memory = memory[len(m.Body):len(m.Body):cap(memory)]
+				}
+				m.Properties = slices.Clip(b.AppendProperties(memory, i))
+				memory = memory[len(m.Properties):len(m.Properties):cap(memory)]
+			}
+			if framing == 0 {
+				framing = b.RecordBytes(i) - len(m.Body) - len(m.Properties)
+			}
+			m.StoreBytes = framing + len(m.Body) + len(m.Properties)
 		}
-		m.Flag, m.Body, _ = b.Item(i)
-		if compressed {
-			m.Body = slices.Clip(append(memory, m.Body...))
-			memory = memory[len(m.Body):len(m.Body):cap(memory)]
-		}
-		m.Properties = slices.Clip(b.AppendProperties(memory, i))
-		memory = memory[len(m.Properties):len(m.Properties):cap(memory)]
-		m.StoreBytes = b.RecordBytes(i)
+		f(m)
 	}
 	return n, bodyBytes
 }

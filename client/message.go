@@ -312,8 +312,9 @@ func (m *MessageExt) Record() []byte {
 	if m.raw == nil || !message.IsInnerBatch(m.raw) || message.ParseRecord(m.raw, &r) != nil {
 		return m.raw
 	}
-	b := innerBatches.Get().(*message.InnerBatch)
-	defer putInnerBatch(b)
+	c := newCursor(false)
+	defer c.release()
+	b := &c.batch
 	i := m.QueueOffset - r.QueueOffset
 	if b.Open(&r) != nil || i < 0 || i >= int64(b.Len()) {
 		return m.raw

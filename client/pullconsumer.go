@@ -338,16 +338,34 @@ func (p *PullConsumer) takeShare(ctx context.Context, s *subscription, topic str
 // The messages count as finished at the next call of Poll or Commit, from whichever goroutine. A program that polls while it
 // still processes messages needs ManualCommit.
 func (p *PullConsumer) Poll(ctx context.Context) ([]*MessageExt, error) {
+	var room [4]pulled
+	parts, err := p.await(ctx, room[:0])
+	var msgs []*MessageExt
+	for i := range parts {
+		msgs = parts[i].appendMessages(msgs)
+	}
+	return msgs, err
+}
+
+// PollFunc is Poll without its garbage: it calls f with each message in turn. The message and its bytes are valid only during that
+// call, and f must not change them.
+func (p *PullConsumer) PollFunc(ctx context.Context, f func(m *MessageExt)) error {
+	var room [4]pulled
+	parts, err := p.await(ctx, room[:0])
+	c := newCursor(false)
+	defer c.release()
+	for i := range parts {
+		c.each(&parts[i], f)
+	}
+	return err
+}
+
+// await appends the records of one poll to out.
+func (p *PullConsumer) await(ctx context.Context, out []pulled) ([]pulled, error) {
 	p.finish()
 	for {
-		var room [4]pulled
-		parts, err := p.collect(room[:0])
-		if err != nil || len(parts) > 0 {
-			var msgs []*MessageExt
-			for i := range parts {
-				msgs = parts[i].appendMessages(msgs)
-			}
-			return msgs, err
+		if parts, err := p.collect(out); err != nil || len(parts) > 0 {
+			return parts, err
 		}
 		select {
 		case <-p.ready:

@@ -3,6 +3,7 @@ package client
 import (
 	"fmt"
 	"slices"
+	"sync"
 	"unsafe"
 
 	"rmq/message"
@@ -80,35 +81,90 @@ func verifyPulled(body []byte, q MessageQueue, from int64, sub *subscription) (p
 // messageBytes is the memory of a message beside its record.
 const messageBytes = int(unsafe.Sizeof(MessageExt{}))
 
+// cursor is one message that stands for the records of a response in turn.
+type cursor struct {
+	m          MessageExt
+	keep       bool // copies of m must stay valid
+	batch      message.InnerBatch
+	properties []byte // of a member that is not kept
+}
+
+var cursors = sync.Pool{New: func() any { return new(cursor) }}
+
+func newCursor(keep bool) *cursor {
+	c := cursors.Get().(*cursor)
+	c.keep = keep
+	return c
+}
+
+func (c *cursor) release() {
+	c.m = MessageExt{}
+	c.batch.Close()
+	cursors.Put(c)
+}
+
+// eachOfRecord calls f with the message at place i of p, and with the following ones that share its record or are its siblings. It
+// returns their number, and the memory that their decompression has taken.
+func (c *cursor) eachOfRecord(p *pulled, i int, f func(*MessageExt)) (n, bodyBytes int) {
+	places, m := p.records[i:], &c.m
+	var r message.Record
+	b := p.body[places[0].at:][:places[0].size]
+	_ = message.ParseRecord(b, &r) // verifyPulled has parsed it before
+	m.BodyErr = nil
+	m.fill(b, &r, &p.queue)
+	if r.SysFlag.InnerBatch() {
+		return c.eachMember(places, &r, f)
+	}
+	if m.SysFlag.Has(message.FlagCompressed) && m.BodyErr == nil {
+		bodyBytes = cap(m.Body)
+	}
+	f(m)
+	for n = 1; n < len(places) && places[n].sibling; n++ {
+		b = p.body[places[n].at:][:places[n].size]
+		m.Body, m.Properties = message.Sibling(b).Parts(&r)
+		m.QueueOffset++
+		m.CommitLogOffset += int64(m.StoreBytes)
+		m.StoreBytes, m.raw = len(b), b
+		f(m)
+	}
+	return n, bodyBytes
+}
+
+// each calls f with each message of p.
+func (c *cursor) each(p *pulled, f func(*MessageExt)) {
+	for _, m := range p.unpacked {
+		f(m)
+	}
+	for i := len(p.unpacked); i < len(p.records); {
+		n, _ := c.eachOfRecord(p, i, f)
+		i += n
+	}
+}
+
+// keeper returns a function that appends a copy of its message to dst, at most n times.
+func keeper(dst *[]*MessageExt, n int) func(*MessageExt) {
+	copies := make([]MessageExt, n)
+	*dst = slices.Grow(*dst, n)
+	return func(m *MessageExt) {
+		copies[0] = *m
+		*dst = append(*dst, &copies[0])
+		copies = copies[1:]
+	}
+}
+
 // unpack decompresses records until they fill room, at least one, and drops the rest. It returns the offset of the next pull,
 // which is next if all are kept.
 func (p *pulled) unpack(room int, next int64) int64 {
-	all := make([]MessageExt, len(p.records))
-	p.unpacked = make([]*MessageExt, 0, len(all))
-	queue := p.queue
-	var r message.Record
-	for i := 0; i < len(p.records); {
-		place := p.records[i]
+	c := newCursor(true)
+	defer c.release()
+	keep := keeper(&p.unpacked, len(p.records))
+	for i := 0; i < len(p.records); i = len(p.unpacked) {
 		if i > 0 && p.memory > room {
-			p.records = p.records[:i]
-			return place.offset
+			next, p.records = p.records[i].offset, p.records[:i]
+			break
 		}
-		b := p.body[place.at:][:place.size]
-		_ = message.ParseRecord(b, &r) // verifyPulled has parsed it before
-		m := &all[i]
-		m.fill(b, &r, &queue)
-		n := 1
-		if r.SysFlag.InnerBatch() {
-			var bodyBytes int
-			n, bodyBytes = fillMembers(all[i:], p.records[i:], &r)
-			p.memory += bodyBytes
-		} else if m.SysFlag.Has(message.FlagCompressed) && m.BodyErr == nil {
-			p.memory += cap(m.Body)
-		}
-		for range n {
-			p.unpacked = append(p.unpacked, &all[i])
-			i++
-		}
+		_, bodyBytes := c.eachOfRecord(p, i, keep)
+		p.memory += bodyBytes
 	}
 	return next
 }
@@ -118,32 +174,9 @@ func (p *pulled) appendMessages(dst []*MessageExt) []*MessageExt {
 	if p.unpacked != nil {
 		return append(dst, p.unpacked...)
 	}
-	dst = slices.Grow(dst, len(p.records))
-	all := make([]MessageExt, len(p.records))
-	queue := p.queue
-	var r message.Record
-	for i := 0; i < len(p.records); i++ {
-		place := p.records[i]
-		b := p.body[place.at:][:place.size]
-		m := &all[i]
-		if place.sibling && i > 0 {
-			*m = all[i-1]
-			m.Body, m.Properties = message.Sibling(b).Parts(&r)
-			m.QueueOffset++
-			m.CommitLogOffset += int64(m.StoreBytes)
-			m.StoreBytes, m.raw = len(b), b
-		} else {
-			_ = message.ParseRecord(b, &r) // verifyPulled has parsed it before
-			m.fill(b, &r, &queue)
-			if r.SysFlag.InnerBatch() {
-				n, _ := fillMembers(all[i:], p.records[i:], &r)
-				i += n - 1
-			}
-		}
-	}
-	for i := range all {
-		dst = append(dst, &all[i])
-	}
+	c := newCursor(true)
+	defer c.release()
+	c.each(p, keeper(&dst, len(p.records)))
 	return dst
 }
 

@@ -77,10 +77,17 @@ func TestReadAheadMatchesDecoding(t *testing.T) {
 				require.Equal(t, want[len(want)-1].QueueOffset, last)
 				n := rapid.IntRange(1, len(want)).Draw(t, "n")
 				var got []*MessageExt
+				c, lent := newCursor(false), 0
+				defer c.release()
 				for _, p := range ahead.take(nil, n) {
 					got = p.appendMessages(got)
+					c.each(&p, func(m *MessageExt) {
+						require.Equal(t, want[lent], m)
+						lent++
+					})
 				}
 				require.Equal(t, want[:n], got)
+				require.Equal(t, n, lent)
 				want = want[n:]
 			},
 			"": func(t *rapid.T) {

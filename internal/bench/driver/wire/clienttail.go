@@ -68,21 +68,30 @@ func (s *session) allQueues(ctx context.Context, c *product.Client) (all []produ
 	return all, nil
 }
 
-// poll consumes until ctx ends. Poll has no other error while its consumer is open: it retries pulls that fail.
+// poll consumes until ctx ends. PollFunc has no other error while its consumer is open: it retries pulls that fail.
 func (t *tail) poll(ctx context.Context, p *product.PullConsumer, l *lane, followers map[product.MessageQueue]*follower) {
-	for {
-		msgs, err := p.Poll(ctx)
-		if err != nil || ctx.Err() != nil {
-			return
+	var queue product.MessageQueue
+	var next, taken int64 // in that queue, and in this poll
+	note := func() {
+		if f := followers[queue]; f != nil {
+			f.head.QueueOffset = next
 		}
-		l.mu.Lock()
-		for i, m := range msgs {
-			l.take(m.Body)
-			if last := i == len(msgs)-1 || msgs[i+1].Queue != m.Queue; last {
-				followers[m.Queue].head.QueueOffset = m.QueueOffset + 1
-			}
+	}
+	take := func(m *product.MessageExt) {
+		if taken++; taken == 1 {
+			l.mu.Lock()
 		}
+		if m.Queue != queue {
+			note()
+			queue = m.Queue
+		}
+		l.take(m.Body)
+		next = m.QueueOffset + 1
+	}
+	for ctx.Err() == nil && p.PollFunc(ctx, take) == nil {
+		note()
 		l.mu.Unlock()
-		t.consumed[l.group].Add(int64(len(msgs)))
+		t.consumed[l.group].Add(taken)
+		taken = 0
 	}
 }

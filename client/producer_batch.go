@@ -184,6 +184,8 @@ func (b *batch) add(flag int32, body []byte, own message.Properties, to part) {
 	items, _ := message.AppendBatchItem(*b.items, flag, body, own) // appendOwn has checked their length
 	*b.items = (*b.items)[:len(items)]                             // the same memory: no write barrier
 	b.parts = append(b.parts, to)
+	buffers.Prefetch(items, min(message.BatchItemBytes+len(body)+64, 1<<10))
+	buffers.Prefetch(b.parts, 3)
 }
 
 // remove takes the message of w out, and reports whether b had it.

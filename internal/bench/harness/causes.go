@@ -13,7 +13,10 @@ import (
 func CompleteTimed(o *Op, t *sendtime.Timing, way *sendtime.Way) {
 	c := o.owner.clock
 	o.acked = c.now()
-	o.parts = t.Parts
+	if o.parts == nil {
+		o.parts = new(sendtime.Parts)
+	}
+	*o.parts = t.Parts
 	o.timed = true
 	origin := c.process + c.skipped()
 	inside := t.Parts.Total()
@@ -24,7 +27,7 @@ func CompleteTimed(o *Op, t *sendtime.Timing, way *sendtime.Way) {
 		outside := max(0, o.acked-o.sent-inside)
 		o.parts[sendtime.Queue] += min(way.Waited(origin+o.sent, t.Began), outside)
 	}
-	o.owner.push(o)
+	o.owner.push(o, o.acked)
 }
 
 // spent converts the parts of a latency.

@@ -159,12 +159,12 @@ type Op struct {
 	due   int64  // ns of the part's clock; closed loop: when it was sent
 	sent  int64  // ns of the part's clock
 	acked int64  // ns of the part's clock; also set for a failure
-	busy  bool   // in flight; only the worker touches it
 	owner *inbox // receives it on completion
+	busy  bool   // in flight; only the worker touches it
 
-	held  bool           // it waited in the generator behind other messages
-	timed bool           // see CompleteTimed
-	parts sendtime.Parts // valid if timed
+	held  bool            // it waited in the generator behind other messages
+	timed bool            // see CompleteTimed
+	parts *sendtime.Parts // valid if timed; apart, so that a deep window of other messages fits into the processor's cache
 }
 
 // Seq returns the number that identifies the message to the [Auditor]. Consecutive messages of a worker are
@@ -173,19 +173,23 @@ func (o *Op) Seq() int64 { return o.seq }
 
 // Complete marks the message as acknowledged, or as failed with Err. It records the time, does not
 // block and may be called from any goroutine.
-func (o *Op) Complete() {
-	b := o.owner
-	const golden = 0x9E3779B97F4A7C15 // picks one in 64 on every connection
-	if b.bursts && o.Err == nil && uint64(o.seq)*golden>>58 != 0 && b.filled.Load() {
-		o.acked = unstamped
-	} else {
-		o.acked = b.clock.now()
-	}
-	b.push(o)
-}
+func (o *Op) Complete() { o.owner.complete(o, o.Err != nil) }
 
-// unstamped is the time of a message that gets that of the next one with a time, or that at which its worker takes it.
-const unstamped = -1
+// Completer returns a function that does what setting Err and calling [Op.Complete] does, for one of ops. It reads no message that
+// has succeeded: with a deep window that would be a wait for memory. The worker later passes the completed ones to count.
+func Completer(ops []*Op, count func(done []*Op)) func(o *Op, err error) {
+	if len(ops) == 0 {
+		return nil
+	}
+	b := ops[0].owner
+	b.count = count
+	return func(o *Op, err error) {
+		if err != nil {
+			o.Err = err
+		}
+		b.complete(o, err != nil)
+	}
+}
 
 // burstWindow is the window from which a response acknowledges so many messages that reading the clock for each would limit the
 // throughput. Their latency is then only the depth of the window, and never too low by this.
@@ -201,14 +205,27 @@ type inbox struct {
 	clock  *clock
 	poll   func(until time.Time) // see PollWith; may be nil
 	bursts bool                  // most messages of a response do not read the clock; see burstWindow
-	taken  []*Op                 // the last result of take
+	count  func(done []*Op)      // see Completer; may be nil
+	taken  completions           // the last result of take
 
 	mu     sync.Mutex
-	done   []*Op
+	done   completions
 	filled atomic.Bool // done is not empty
 	idle   atomic.Bool // the worker is in wait
 	wake   chan struct{}
 }
+
+// completions is messages with the times at which they have completed.
+type completions struct {
+	ops   []*Op
+	times []int64 // or unstamped
+}
+
+// unstamped is the time of a message that gets that of the next one with a time, or that at which its worker takes it.
+const unstamped = -1
+
+// stampedEvery is the distance between the messages of a burst that read the clock.
+const stampedEvery = 64
 
 func newInbox(c *clock) *inbox {
 	return &inbox{
@@ -217,10 +234,23 @@ func newInbox(c *clock) *inbox {
 	}
 }
 
+// complete adds a message that has completed now.
+func (b *inbox) complete(o *Op, failed bool) {
+	if b.bursts && !failed {
+		b.push(o, unstamped)
+	} else {
+		b.push(o, b.clock.now())
+	}
+}
+
 // push adds a completed message and wakes the worker if it is idle.
-func (b *inbox) push(o *Op) {
+func (b *inbox) push(o *Op, at int64) {
 	b.mu.Lock()
-	if b.done = append(b.done, o); len(b.done) == 1 {
+	d := &b.done
+	if at == unstamped && len(d.ops)%stampedEvery == 0 {
+		at = b.clock.now()
+	}
+	if d.ops, d.times = append(d.ops, o), append(d.times, at); len(d.ops) == 1 {
 		b.filled.Store(true)
 	}
 	b.mu.Unlock()
@@ -237,21 +267,24 @@ func (b *inbox) take() []*Op {
 		return nil
 	}
 	b.mu.Lock()
-	b.taken, b.done = b.done, b.taken[:0]
+	b.taken, b.done = b.done, completions{b.taken.ops[:0], b.taken.times[:0]}
 	b.filled.Store(false)
 	b.mu.Unlock()
 
 	acked := int64(unstamped)
-	for _, o := range slices.Backward(b.taken) {
+	for i, at := range slices.Backward(b.taken.times) {
 		switch {
-		case o.acked != unstamped:
-			acked = o.acked
+		case at != unstamped:
+			acked = at
 		case acked == unstamped:
 			acked = b.clock.now()
 		}
-		o.acked = acked
+		b.taken.ops[i].acked = acked
 	}
-	return b.taken
+	if b.count != nil {
+		b.count(b.taken.ops)
+	}
+	return b.taken.ops
 }
 
 // wait returns when a message has completed or parkCheck has passed. It reuses the timer t. Only the worker may call it.

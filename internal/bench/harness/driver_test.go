@@ -14,7 +14,7 @@ func TestInboxWaitSeesEarlierCompletion(t *testing.T) {
 		in := newInbox(newClock())
 		timer := time.NewTimer(time.Hour)
 		defer timer.Stop()
-		in.push(new(Op))
+		in.push(new(Op), 0)
 
 		began := time.Now()
 		in.wait(timer)

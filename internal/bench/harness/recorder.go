@@ -310,7 +310,7 @@ func (r *recorder) sample(o *Op, n, now int64, measured bool, worker int) {
 	}
 	var parts sendtime.Parts
 	if o.timed {
-		parts = o.parts
+		parts = *o.parts
 		r.timed = true
 	}
 	if o.held {

@@ -235,7 +235,7 @@ func (w *worker) build(o *Op, now int64) {
 			w.taken = append(w.taken, make([]uint16, takenPiece))
 		}
 		piece := w.taken[w.n/takenPiece]
-		piece[w.n%takenPiece] = uint16(o.Slot % w.lanes)
+		piece[w.n%takenPiece] = uint16(uint32(o.Slot) % uint32(w.lanes))
 	}
 	o.held = w.behind
 	w.n++

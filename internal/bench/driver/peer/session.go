@@ -129,20 +129,29 @@ func (s *session) newSender(ops []*harness.Op) *sender {
 		lite:  harness.Lite(s.cell.Cell),
 	}
 	s.senders = append(s.senders, n)
+	complete := harness.Completer(ops, n.count)
 	for _, op := range ops {
 		m := NewMessage(s.group, nil)
 		m.Answered = func(err error) {
-			if err == nil {
-				s.bytes.Add(int64(len(m.Body)))
-			} else {
+			if err != nil {
 				s.sent.Add(-1)
 			}
-			op.Err = err
-			op.Complete()
+			complete(op, err)
 		}
 		n.slots = append(n.slots, m)
 	}
 	return n
+}
+
+// count adds completed messages to the counters of the session.
+func (n *sender) count(done []*harness.Op) {
+	bytes := 0
+	for _, op := range done {
+		if op.Err == nil {
+			bytes += len(n.slots[op.Slot].Body)
+		}
+	}
+	n.s.bytes.Add(int64(bytes))
 }
 
 func (n *sender) Encode(op *harness.Op, m *message.Message) (int, error) {
@@ -163,7 +172,7 @@ func (n *sender) Send(ops []*harness.Op) {
 		if n.s.cell.BySlot {
 			lane = op.Lane
 		}
-		producer := n.lanes[lane%len(n.lanes)]
+		producer := n.lanes[uint32(lane)%uint32(len(n.lanes))]
 		producer.Send(n.slots[op.Slot])
 		n.next++
 	}

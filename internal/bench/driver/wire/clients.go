@@ -20,7 +20,10 @@ import (
 type clients struct {
 	s         *session
 	producers []*product.Producer
-	messages  []clientMessage // by slot
+	// By slot. They are apart, because a deep window does not fit into the processor's cache.
+	sizes    []int32 // approximate bytes in the log
+	done     []product.ReceiptCallback
+	replayed []replayed // nil without a trace
 	// contents are what is sent. AutoBatch copies a message in SendAsync, so its callers use the same few again: those of one
 	// vector. Otherwise there is one for each slot.
 	contents []product.Message
@@ -31,12 +34,8 @@ type clients struct {
 	next     int   // number of the worker's next message
 }
 
-// clientMessage is the driver's side of one message in flight through package client.
-type clientMessage struct {
-	size int64 // its approximate bytes in the log
-	done product.ReceiptCallback
-
-	// A replay names the queue.
+// replayed is the queue that a trace names for a message.
+type replayed struct {
 	queue   int
 	options []product.SendOption
 }
@@ -58,10 +57,10 @@ func (s *session) batches() bool {
 // newClients connects as many clients as the worker has connections.
 func (s *session) newClients(ctx context.Context, ops []*harness.Op, how shape) (*clients, error) {
 	n := &clients{
-		s:        s,
-		messages: make([]clientMessage, len(ops)),
-		batches:  how.autoBatch,
-		route:    s.lead.route.Load(),
+		s:       s,
+		sizes:   make([]int32, len(ops)),
+		batches: how.autoBatch,
+		route:   s.lead.route.Load(),
 	}
 	compression := compressions[s.cell.Cell.Extra[harness.FactorCompression]]
 	for range how.lanes {
@@ -94,16 +93,20 @@ func (s *session) newClients(ctx context.Context, ops []*harness.Op, how shape) 
 		n.producers = append(n.producers, p)
 	}
 
-	for i, op := range ops {
-		m := &n.messages[i]
-		m.done = func(_ product.Receipt, err error) {
-			n.answered(op, m.size, err)
-		}
+	complete := harness.Completer(ops, n.count)
+	for _, op := range ops {
+		n.done = append(n.done, func(_ product.Receipt, err error) {
+			if err != nil && s.follows() {
+				s.lead.lose(s.lead.route.Load())
+			}
+			complete(op, err)
+		})
 		if s.cell.Cell.Extra[factor.Replay] != "" {
-			m.options = append(m.options, product.BySelector(func(all []product.MessageQueue, _ *product.Message) (product.MessageQueue, error) {
+			byTrace := product.BySelector(func(all []product.MessageQueue, _ *product.Message) (product.MessageQueue, error) {
 				// The queues are sorted by master, and the masters take turns.
-				return all[(int(op.Seq())*s.cell.Cell.Queues+m.queue)%len(all)], nil
-			}))
+				return all[(int(op.Seq())*s.cell.Cell.Queues+n.replayed[op.Slot].queue)%len(all)], nil
+			})
+			n.replayed = append(n.replayed, replayed{options: []product.SendOption{byTrace}})
 		}
 	}
 	return n, nil
@@ -160,8 +163,10 @@ func (n *clients) Encode(op *harness.Op, m *message.Message) (int, error) {
 		n.plain = len(keys)+len(tags) == 0 && c.LiteTopic == "" // all messages of a load have the same properties
 	}
 	size := recordBytes(m)
-	n.messages[op.Slot].size = size
-	n.messages[op.Slot].queue = int(m.QueueID)
+	n.sizes[op.Slot] = int32(size)
+	if n.replayed != nil {
+		n.replayed[op.Slot].queue = int(m.QueueID)
+	}
 	return int(size), nil
 }
 
@@ -192,20 +197,30 @@ func (n *clients) Send(ops []*harness.Op) {
 			lane = op.Lane
 		}
 		n.next++
-		m := &n.messages[op.Slot]
-		producer := n.producers[lane%len(n.producers)]
-		if err := producer.Submit(n.s.ctx, n.content(op, i), m.done, m.options...); err != nil {
-			n.answered(op, m.size, err)
+		var options []product.SendOption
+		if n.replayed != nil {
+			options = n.replayed[op.Slot].options
+		}
+		producer, done := n.producers[uint32(lane)%uint32(len(n.producers))], n.done[op.Slot]
+		if err := producer.Submit(n.s.ctx, n.content(op, i), done, options...); err != nil {
+			done(product.Receipt{}, err)
 		}
 	}
 }
 
-// answered records the outcome of a message.
-func (n *clients) answered(op *harness.Op, size int64, err error) {
-	if err != nil && n.s.follows() {
-		n.s.lead.lose(n.s.lead.route.Load())
+// count adds completed messages to the counters of the session.
+func (n *clients) count(done []*harness.Op) {
+	var acked, bytes, all int64
+	for _, op := range done {
+		size := int64(n.sizes[op.Slot])
+		if all += size; op.Err == nil {
+			acked++
+			bytes += size
+		}
 	}
-	n.s.complete(op, size, err)
+	n.s.acked.Add(acked)
+	n.s.bytes.Add(bytes)
+	n.s.guard.Done(all)
 }
 
 // closeClients ends all clients at once. A second call does nothing.

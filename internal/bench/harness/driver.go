@@ -178,11 +178,11 @@ func (o *Op) Complete() { o.owner.complete(o, o.Err != nil) }
 // Completer returns a function that does what setting Err and calling [Op.Complete] does, for one of ops. It reads no message that
 // has succeeded: with a deep window that would be a wait for memory. The worker later passes the completed ones to count.
 func Completer(ops []*Op, count func(done []*Op)) func(o *Op, err error) {
-	if len(ops) == 0 {
-		return nil
+	var b *inbox
+	if len(ops) > 0 && ops[0].owner != nil { // a driver's own test has no worker
+		b = ops[0].owner
+		b.count = count
 	}
-	b := ops[0].owner
-	b.count = count
 	return func(o *Op, err error) {
 		if err != nil {
 			o.Err = err

@@ -58,6 +58,7 @@ type lane struct {
 	pause    *time.Timer // between requests to a far broker
 	pausing  bool
 	wrapped  []byte // scratch
+	unbooked unbooked
 
 	accepted, finished int64 // asynchronous sends so far
 }
@@ -129,14 +130,21 @@ func (l *lane) add(h batchHeader, flag int32, body, props []byte, to part, waite
 		return err
 	}
 	b.add(flag, body, props, to)
-	b.outlet.queued.Add(int64(size))
 	if waited > 0 && time.Until(b.call.deadline) > l.p.opt.Timeout-waited {
 		b.call.deadline = time.Now().Add(l.p.opt.Timeout - waited)
 	}
+	if l.unbooked.outlet != b.outlet {
+		l.unbooked.book()
+		l.unbooked.outlet = b.outlet
+	}
+	l.unbooked.bytes += int64(size)
 	if to.async() {
 		l.accepted++
 		b.accepted++
-		b.outlet.sends.Add(1)
+		l.unbooked.sends++
+	}
+	if len(b.parts) < bulkMessages || l.unbooked.bytes >= maxUnbookedBytes || b.outlet.far.Load() {
+		l.unbooked.book()
 	}
 
 	if !h.alone && l.underWay == 0 && !l.starting && (to.async() || b.outlet.far.Load()) {
@@ -281,6 +289,7 @@ func (l *lane) paused(d time.Duration) bool {
 
 // next takes the batch that has waited longest, or as much of it as may leave at once. The caller holds mu.
 func (l *lane) next() *batch {
+	l.unbooked.book()
 	b := l.waiting[0]
 	if l.outgrown(b) {
 		l.waiting = slices.Replace(l.waiting, 0, 1, b.chop(l.batchBytes())...)
@@ -331,6 +340,7 @@ func (l *lane) succeeded(queues int) {
 func (l *lane) leave(w *watcher) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.unbooked.book()
 	for i, b := range l.waiting {
 		if !b.remove(w) {
 			continue

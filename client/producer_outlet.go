@@ -232,3 +232,24 @@ func (p *Producer) tick(now time.Time) (active bool) {
 	p.c.room.changed.broadcast()
 	return active || p.inFlight.Load() > 0
 }
+
+// A batch of bulkMessages or more adds its messages to the counts of its outlet only every maxUnbookedBytes, and when it leaves.
+// Each addition is an atomic operation, which takes as long as the copy of a small body.
+const (
+	bulkMessages     = 64
+	maxUnbookedBytes = 8 << 10
+)
+
+// unbooked is what a lane has yet to add to the counts of an outlet.
+type unbooked struct {
+	outlet       *outlet
+	bytes, sends int64
+}
+
+func (u *unbooked) book() {
+	if u.bytes > 0 {
+		u.outlet.queued.Add(u.bytes)
+		u.outlet.sends.Add(u.sends)
+		u.bytes, u.sends = 0, 0
+	}
+}

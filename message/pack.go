@@ -66,6 +66,11 @@ func (b *CheckedBatch) Pack(outer *Message, items, frames []byte, keys BatchKeys
 			p.bare = p.bare && len(props) == 0
 			p.count++
 			at += size
+			if len(props) == 0 {
+				n := equalItems(items[at:max(at, min(limit, len(items)))], size, MaxInnerMessages-p.count)
+				p.count += n
+				at += n * size
+			}
 		}
 		p.body, items = items[:at], items[at:]
 		if frame != nil {
@@ -89,6 +94,19 @@ func (b *CheckedBatch) Pack(outer *Message, items, frames []byte, keys BatchKeys
 	}
 	b.bytes = total
 	return total > 0
+}
+
+// equalItems counts the first items that have this size and no properties, up to most. Their places are known, so the processor
+// checks several at once.
+func equalItems(items []byte, size, most int) (n int) {
+	be := binary.BigEndian
+	for ; n < most && len(items) >= size; n++ {
+		if int(be.Uint32(items)) != size || int(be.Uint32(items[itemOffBodyLen:])) != size-BatchItemBytes || be.Uint16(items[size-2:]) != 0 {
+			break
+		}
+		items = items[size:]
+	}
+	return n
 }
 
 // Packed reports whether the records are inner batches.

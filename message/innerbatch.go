@@ -22,7 +22,7 @@ const (
 	// MaxInnerMessages bounds the members, and so the distance from the position of one to its record.
 	MaxInnerMessages = 4096
 	// MaxFrameBytes bounds the items of a compressed one. A reader of one member decompresses them all.
-	MaxFrameBytes = 128 << 10
+	MaxFrameBytes = 256 << 10
 	// maxInnerBytes bounds the items of any other, unless it has only one. A reader of one member verifies them all.
 	maxInnerBytes = 32 << 10
 )

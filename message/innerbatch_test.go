@@ -96,7 +96,7 @@ func TestFramesAreBounded(t *testing.T) {
 		require.ErrorContains(t, UnpackFrames(make([]byte, 1000), frames, compression), "too long")
 		binary.BigEndian.PutUint32(frames[itemOffFlag:], MaxFrameBytes+1)
 		_, err := FramesBytes(frames)
-		require.ErrorContains(t, err, "the limit is 131072")
+		require.ErrorContains(t, err, "the limit is 262144")
 	}
 }
 

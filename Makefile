@@ -48,6 +48,8 @@ define build-programs
 	$(GO) build $(COMPILE) -buildvcs=auto -o $(BIN)/programs/ $(1)
 	@for name in $(STARTED); do install -m 755 deploy/start.sh $(BIN)/$$name || exit 1; done
 	@install -m 755 deploy/tools.sh $(BIN)
+	@[ ! -e .git ] || { git diff HEAD -- '*.go' '*.s' go.mod go.sum; git ls-files -z -o --exclude-standard '*.go' '*.s' | \
+		xargs -0 -r -n 1 git diff --no-index /dev/null; true; } >$(BIN)/build.patch 2>/dev/null # a run of rmqbench keeps it
 endef
 
 # One build keeps all cores busy. It does not link a program that it finds up to date, so rmqbench stays there too.

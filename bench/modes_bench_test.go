@@ -66,6 +66,9 @@ func measure(b *testing.B, driver harness.Driver, cell results.Cell) {
 	cell.Entropy = 1
 
 	var throughput, p50, p99 []float64
+	bill, err := results.ParseMetrics("stored,written,read,cpu,node-memory")
+	require.NoError(b, err)
+	costs := map[string][]float64{}
 	for b.Loop() {
 		store, err := harness.Run(b.Context(), harness.Plan{
 			Cells: []results.Cell{cell}, Reps: 1, OutDir: filepath.Join(b.TempDir(), "run"),
@@ -83,6 +86,14 @@ func measure(b *testing.B, driver harness.Driver, cell results.Cell) {
 		throughput = append(throughput, r.RatePerS())
 		p50 = append(p50, r.Latency.Response.P50*1e3)
 		p99 = append(p99, r.Latency.Response.P99*1e3)
+		for _, m := range bill {
+			if v, ok := m.Measure(r); ok {
+				costs[m.Column] = append(costs[m.Column], v)
+			}
+		}
+	}
+	for unit, values := range costs {
+		b.ReportMetric(results.Median(values), unit)
 	}
 	report(b, results.EstimateOf(throughput).Median, results.EstimateOf(p50).Median, results.EstimateOf(p99).Median)
 }

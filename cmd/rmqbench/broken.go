@@ -22,6 +22,11 @@ func noneBroken(runs ...*results.Run) error {
 
 // brokenParts describes each broken measurement of a run.
 func brokenParts(run *results.Run) (lines []string) {
+	for _, a := range run.Manifest.Absent {
+		if a.Failed {
+			lines = append(lines, a.Why)
+		}
+	}
 	for _, c := range run.Cells {
 		if len(c.Reps) > 0 && run.Manifest.IsAbsent(c.Cell) {
 			lines = append(lines, c.Cell.ID()+": its system failed during the run")

@@ -39,6 +39,10 @@ func (f *runFlags) ownBrokers(ctx context.Context, drivers []string) error {
 		}
 		paths = append(paths, path)
 	}
+	f.brokers = paths
+	if len(f.set) > 0 {
+		f.brokerKeys = builds.Keys(ctx, paths)
+	}
 	if len(paths) == 1 {
 		f.wire.Broker = paths[0]
 	}

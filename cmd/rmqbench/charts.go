@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"fmt"
 	"io"
 	"os"
@@ -10,24 +9,28 @@ import (
 	"strings"
 
 	"rmq/internal/measure/page"
+	"rmq/internal/measure/report"
 )
 
 const svgUsage = "write the main chart to this `path`, or all charts if it is a directory or ends with a slash"
 
-// writeCharts implements --svg for the charts of a page. durability is the image that replaces its first chart, or nil.
-func writeCharts(stderr io.Writer, path string, html func(io.Writer) error, durability []byte) error {
-	var b strings.Builder
-	if err := html(&b); err != nil {
-		return err
+// chartsOf returns the charts of a run's page, and the index of the main one.
+func chartsOf(r *report.Renderer) (images []page.Image, main int) {
+	var html, durability strings.Builder
+	_ = r.HTML(&html, report.HTMLOptions{LinkBase: "-"}) // Open has checked the files
+	_ = r.Durability(&durability)                        // a builder takes every write
+	images = page.Images(html.String())
+	if durability.Len() > 0 && len(images) > 0 { // it has the notes that a page has around it
+		images[0] = page.Image{Name: durabilityChart, SVG: durability.String()}
+		return images, 0
 	}
-	images := page.Images(b.String())
+	return images, max(0, slices.IndexFunc(images, func(i page.Image) bool { return strings.HasPrefix(i.Name, "p99-latency-over-load") }))
+}
+
+// writeCharts implements --svg.
+func writeCharts(stderr io.Writer, path string, images []page.Image, main int) error {
 	if len(images) == 0 {
 		return usage("--svg: this report has no chart: use --html or --md")
-	}
-	main := max(0, slices.IndexFunc(images, func(i page.Image) bool { return strings.HasPrefix(i.Name, "p99-latency-over-load") }))
-	if len(durability) > 0 {
-		main = 0
-		images[main] = page.Image{Name: durabilityChart, SVG: string(durability)}
 	}
 
 	info, err := os.Stat(path)
@@ -46,11 +49,17 @@ func writeCharts(stderr io.Writer, path string, html func(io.Writer) error, dura
 	return nil
 }
 
-// durabilityOf returns the durability chart of the results in dir, with the notes that a page has around it; nil without one.
-func durabilityOf(dir string) []byte {
-	var chart bytes.Buffer
-	if r, err := openRun(dir); err == nil { // their page reports the error
-		_ = r.Durability(&chart) // a buffer takes every write
+// writeFigure implements --x and --y: the table goes to md or else to stdout, and the figure to svg.
+func writeFigure(stdout, stderr io.Writer, r *report.Renderer, x, y, svg, md string) error {
+	f, err := r.Figure(x, y)
+	if err != nil {
+		return &exitError{exitUsage, err}
 	}
-	return chart.Bytes()
+	if err := writeFile(stderr, svg, f.SVG); err != nil {
+		return err
+	}
+	if md == "" {
+		return f.Table(stdout, page.ForTerminal)
+	}
+	return writeFile(stderr, md, func(w io.Writer) error { return f.Table(w, page.ForMarkdown) })
 }

@@ -23,7 +23,7 @@ func TestSaveCharts(t *testing.T) {
 	cell := resultstest.Matrix([]string{"sync"}, []int{1}, []int{64})[0]
 	for dir, other := range map[string]map[string]string{"run": {"x": `<../"&`}, "faults": {results.FactorFault: results.FaultKill}} {
 		_, err := resultstest.Write(dir, resultstest.Options{Cells: []results.Cell{cell, cell.With(other)}, Reps: 1, DurS: 1, Edit: func(r *results.Rep) {
-			r.Curve = []results.LoadPoint{{OfferedPerS: 1e3, Latency: results.Latency{P50: 1, P99: 2}, Sustained: true}}
+			r.Curve = []results.LoadPoint{{OfferedPerS: 1e3, Latency: results.Latency{N: 5000, P50: 1, P99: 2}, Sustained: true}}
 		}})
 		require.NoError(t, err)
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"rmq/internal/measure/page"
 	"rmq/internal/measure/report"
 	"rmq/internal/measure/results"
 )
@@ -90,14 +92,15 @@ With --by=FACTOR=LEVEL it compares within one run: B is the cells with that leve
 			if by != "" && len(c.Cells) == 0 && !strings.Contains(by, ",") {
 				fmt.Fprintf(stderr, "rmqbench: name the level of A too: --by=%s,LEVEL\n", by)
 			}
-			page := func(w io.Writer) error {
+			whole := func(w io.Writer) error {
 				return report.CompareHTML(w, c)
 			}
-			if err := writeFile(stderr, html, page); err != nil {
+			if err := writeFile(stderr, html, whole); err != nil {
 				return err
 			}
 			if svg != "" {
-				if err := writeCharts(stderr, svg, page, nil); err != nil {
+				var text strings.Builder
+				if err := cmp.Or(whole(&text), writeCharts(stderr, svg, page.Images(text.String()), 0)); err != nil {
 					return err
 				}
 			}

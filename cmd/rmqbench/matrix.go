@@ -102,7 +102,7 @@ func (f *runFlags) cells() (cells []results.Cell, _ error) {
 	}
 	keys, _ := f.keys() // matrix has checked them
 	for _, k := range keys {
-		if err := brokerkeys.Check(k.Key, cells); err != nil {
+		if err := brokerkeys.Check(k.Key, cells, f.brokerKeys); err != nil {
 			return nil, &exitError{exitUsage, err}
 		}
 	}
@@ -184,7 +184,8 @@ func (f *runFlags) chooseDriver() {
 	matrix, _ := f.matrix() // cells reports the error
 	for _, levels := range matrix {
 		for name, level := range levels {
-			if factor.Named(name).Check(level, factor.Engine) != nil {
+			// Consumers are those of a broker, unless the engine was asked for.
+			if factor.Named(name).Check(level, factor.Engine) != nil || name == "consumers" && level != "0" {
 				driver = factor.Wire
 			}
 		}

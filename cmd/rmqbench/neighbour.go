@@ -8,7 +8,7 @@ import (
 	"rmq/internal/bench/harness"
 )
 
-const neighbourCmd = "low-rate-producer"
+const neighbourCmd = "neighbour"
 
 // neighbourCommand returns the command line of that process, or nil if this program cannot be found.
 func neighbourCommand() []string {

@@ -154,6 +154,7 @@ func (f *runFlags) preview(plan harness.Plan, stdout, stderr io.Writer) error {
 	for _, id := range traces.Levels {
 		t, _ := shape.FindTrace(id)
 		fmt.Fprintf(stdout, "trace       %s is %s: %d messages, %s in %v\n", id, t.Path, t.Messages, results.FormatBytes(float64(t.Bytes)), t.Span)
+		fmt.Fprintf(stdout, "its columns %s\n", t.Columns())
 	}
 	for _, t := range f.targets {
 		fmt.Fprintln(stdout, "target     ", t)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"maps"
@@ -142,7 +143,7 @@ func (p publication) write(stderr io.Writer, dir string) error {
 	docs := filepath.Dir(p.page)
 	files := map[string]func(io.Writer) error{filepath.Join(docs, beside.Run): copyOf(packed.Bytes())}
 	render := r.PublishMatrix
-	if r.ComparesSystems() || p.section == "" {
+	if r.ComparesSystems() {
 		for _, picture := range []struct {
 			name *string
 			file string
@@ -166,6 +167,18 @@ func (p publication) write(stderr io.Writer, dir string) error {
 	files[p.page] = func(w io.Writer) error { return r.PublishPage(w, beside) }
 	if page != nil {
 		files[p.page] = inSection(page, stem, render)
+	} else if !r.ComparesSystems() {
+		if images, main := chartsOf(r); len(images) > 0 {
+			beside.Rates = stem + ".svg"
+			files[filepath.Join(docs, beside.Rates)] = copyOf([]byte(images[main].SVG))
+		}
+		files[p.page] = func(w io.Writer) error { return r.PublishReport(w, beside) }
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.Run().Manifest.Kept)) {
+		if _, err := os.Stat(filepath.Join(r.Run().Dir, results.InputsDir, r.Run().Manifest.Kept[name])); err == nil {
+			fmt.Fprintf(stderr, "rmqbench: the archive has a copy of %s; to keep it private, remove it from %s and publish again\n",
+				name, filepath.Join(dir, results.InputsDir))
+		}
 	}
 	if err := writeFiles(stderr, dir, files); err != nil || page == nil {
 		return err

@@ -5,12 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"rmq/cmd/rmqbench/internal/performance"
 	"rmq/cmd/rmqbench/internal/sweep"
@@ -21,8 +24,25 @@ import (
 
 const detailsUsage = "also print every verdict, costs, bottlenecks, durability classes and the latency breakdown"
 
+// keepForFlag declares --keep-for, which also takes days.
+func keepForFlag(fl *pflag.FlagSet, to *time.Duration) {
+	parse := func(text string) (time.Duration, error) {
+		unit := time.Duration(1)
+		if days, ok := strings.CutSuffix(text, "d"); ok {
+			text, unit = days+"h", 24
+		}
+		d, err := time.ParseDuration(text)
+		if err != nil || d < 0 || d > math.MaxInt64/unit {
+			return 0, errors.New("is no time: use one such as 72h or 7d")
+		}
+		return d * unit, nil
+	}
+	fl.Var(typed(to, parse, "0s"), "keep-for", "print the disk that each node needs to keep the load for this `time`, such as 7d")
+}
+
 func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
-	var html, md, svg string
+	var html, md, svg, x, y string
+	var keepFor time.Duration
 	var publish publication
 	var asJSON, details bool
 	cmd := &cobra.Command{
@@ -31,7 +51,9 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 		Long:  "Print the report of a run, or write it as HTML, Markdown or JSON.\n\nDIR is the --out of a run, or its archive.",
 		Example: `  rmqbench report results/mine --details
   rmqbench report results/mine --html report.html
-  rmqbench report results/mine --svg charts/`,
+  rmqbench report results/mine --svg charts/
+  rmqbench report results/mine --x=topics --y=p99 --svg figure.svg --md table.md
+  rmqbench report results/mine --keep-for=7d`,
 		Args: args(cobra.ExactArgs(1), "the directory of one run, or its archive"),
 		RunE: func(_ *cobra.Command, dirs []string) error {
 			var tmp scratch
@@ -50,12 +72,24 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 				return usage("--section and --overview need --publish=PAGE.md")
 			}
 
-			show, err := openReport(dir, html, dir != dirs[0], details)
+			if (x == "") != (y == "") || x != "" && (html != "" || asJSON) {
+				return usage("--x and --y make one figure together: use both, with --svg or --md")
+			}
+
+			show, err := openReport(dir, html, dir != dirs[0], details, keepFor)
 			if err != nil {
 				return &exitError{exitUsage, err}
 			}
-			if svg != "" {
-				if err := writeCharts(stderr, svg, show.html, durabilityOf(dir)); err != nil {
+			if svg != "" || x != "" {
+				r, err := show.run()
+				if err != nil {
+					return &exitError{exitUsage, err}
+				}
+				if x != "" {
+					return writeFigure(stdout, stderr, r, x, y, svg, md)
+				}
+				images, main := chartsOf(r)
+				if err := writeCharts(stderr, svg, images, main); err != nil {
 					return err
 				}
 			}
@@ -79,6 +113,9 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 	cmd.Flags().StringVar(&html, "html", "", "write a self-contained HTML report to this `file`")
 	cmd.Flags().StringVar(&md, "md", "", "write Markdown to this `file`")
 	cmd.Flags().StringVar(&svg, "svg", "", svgUsage)
+	cmd.Flags().StringVar(&x, "x", "", "with --y: one figure and one table, over this `factor` or broker key")
+	cmd.Flags().StringVar(&y, "y", "", "their `metric`, such as tput, p99, cpu, syncs or stored")
+	keepForFlag(cmd.Flags(), &keepFor)
 	cmd.Flags().BoolVar(&details, "details", false, detailsUsage)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.Flags().StringVar(&publish.page, "publish", "",
@@ -143,7 +180,10 @@ func writeFile(stderr io.Writer, path string, render func(io.Writer) error) erro
 }
 
 // shown holds a function for each output format of one run.
-type shown struct{ text, md, html, json func(io.Writer) error }
+type shown struct {
+	text, md, html, json func(io.Writer) error
+	run                  func() (*report.Renderer, error)
+}
 
 // openRun reads the results of any command as a run, and checks all its files.
 func openRun(dir string) (*report.Renderer, error) {
@@ -163,12 +203,18 @@ func openRun(dir string) (*report.Renderer, error) {
 
 // openReport returns the report of dir: the pages of make report or of a sweep, and otherwise those of a run.
 // Its HTML page will be written to page. That page gets no links if dir is the temporary folder of an archive (packed).
-func openReport(dir, page string, packed, details bool) (*shown, error) {
+func openReport(dir, page string, packed, details bool, keepFor time.Duration) (*shown, error) {
 	links := report.HTMLOptions{LinkBase: "-"}
 	if !packed && results.Has(dir, results.ManifestFile) {
 		links.LinkBase = report.LinkBase(page, dir)
 	}
-	open := sync.OnceValues(func() (*report.Renderer, error) { return openRun(dir) })
+	open := sync.OnceValues(func() (*report.Renderer, error) {
+		r, err := openRun(dir)
+		if err == nil {
+			r.KeepFor(keepFor)
+		}
+		return r, err
+	})
 	ofRun := func(write func(*report.Renderer, io.Writer) error) func(io.Writer) error {
 		return func(w io.Writer) error {
 			r, err := open()
@@ -184,15 +230,15 @@ func openReport(dir, page string, packed, details bool) (*shown, error) {
 	switch {
 	case performance.IsReport(dir) && !results.Has(dir, sweep.TablesFile): // a sweep may have a point "topics" too
 		r, err := performance.Open(dir)
-		return &shown{r.Page, r.Page, html, json}, err
+		return &shown{r.Page, r.Page, html, json, open}, err
 	case results.Has(dir, sweep.TablesFile) && !results.Has(dir, results.ManifestFile):
 		tables, err := os.ReadFile(filepath.Join(dir, sweep.TablesFile))
-		return &shown{copyOf(tables), copyOf(tables), html, json}, err
+		return &shown{copyOf(tables), copyOf(tables), html, json, open}, err
 	}
 
 	text := (*report.Renderer).Text
 	if details {
 		text = (*report.Renderer).Details
 	}
-	return &shown{ofRun(text), ofRun((*report.Renderer).Markdown), html, json}, nil
+	return &shown{ofRun(text), ofRun((*report.Renderer).Markdown), html, json, open}, nil
 }

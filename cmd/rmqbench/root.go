@@ -181,6 +181,7 @@ func newRootCmd(stdout, stderr io.Writer) *cobra.Command {
 		newCompareCmd(stdout, stderr),
 		newReportCmd(stdout, stderr),
 		newExportCmd(stdout, stderr),
+		newRepeatCmd(stdout, stderr),
 		newNullServerCmd(),
 		newEngineGuestCmd(),
 		newAgentCmd(),

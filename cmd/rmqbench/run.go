@@ -22,9 +22,11 @@ import (
 	"rmq/internal/bench/driver/wire"
 	"rmq/internal/bench/harness"
 	"rmq/internal/lab/cluster"
+	"rmq/internal/lab/running"
 	"rmq/internal/measure/factor"
 	"rmq/internal/measure/report"
 	"rmq/internal/measure/results"
+	"rmq/internal/measure/shape"
 )
 
 // overWire reports whether a driver loads brokers of RocketMQ at their address.
@@ -157,6 +159,7 @@ func (f *runFlags) prepare(ctx context.Context) (p harness.Plan, err error) {
 	p.Command = commandLine()
 	p.Config = f.effective()
 	p.Notes = f.notes
+	p.Files = f.files(p.Cells)
 	if f.profileBroker {
 		f.wire.Profile = filepath.Join(p.OutDir, "broker.pprof")
 		f.wire.ProfileFor = p.Base.Duration
@@ -236,6 +239,11 @@ func (f *runFlags) measure(ctx context.Context, p harness.Plan, stdout, stderr i
 	}
 	f.tellTargets(stderr)
 	printNotes(stderr, checked.Notes)
+	traces, _ := f.choice(factor.Replay) // plan has checked them
+	for _, id := range traces.Levels {
+		t, _ := shape.FindTrace(id)
+		fmt.Fprintf(stderr, "rmqbench: the columns of %s: %s\n", t.Path, t.Columns())
+	}
 
 	if !f.noProbe && runtime.GOOS != "linux" {
 		fmt.Fprintln(stderr, "rmqbench: the limits of the machine are not measured: the probe needs Linux")
@@ -272,6 +280,7 @@ func (f *runFlags) measure(ctx context.Context, p harness.Plan, stdout, stderr i
 	if unread != nil {
 		return nil, cmp.Or(err, unread)
 	}
+	r.KeepFor(f.keepFor)
 	run := r.Run()
 	noRoom := hadRoom(run)
 	switch {
@@ -281,7 +290,11 @@ func (f *runFlags) measure(ctx context.Context, p harness.Plan, stdout, stderr i
 	case noRoom != nil:
 		return nil, errors.Join(noRoom, f.finishReport(st, r, stdout, stderr))
 	case err != nil:
-		return nil, fmt.Errorf("%w (what was measured is in %s, marked incomplete)", err, st.Dir())
+		err = fmt.Errorf("%w (what was measured is in %s, marked incomplete)", err, st.Dir())
+		if errors.As(err, new(*harness.TargetError)) && !errors.As(err, new(*harness.UsageError)) && running.StopIn(err.Error()) == "" && keptPromises(run) == nil {
+			err = &exitError{exitUndecided, err}
+		}
+		return nil, err
 	}
 
 	return run, f.finishReport(st, r, stdout, stderr)

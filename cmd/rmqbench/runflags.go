@@ -25,6 +25,7 @@ type runFlags struct {
 	budget      time.Duration
 	probeBudget time.Duration
 	diskBytes   int64
+	keepFor     time.Duration
 
 	hosts       string
 	loadHosts   string
@@ -46,9 +47,11 @@ type runFlags struct {
 	also          []string
 	strict        []string
 
-	targets []*target // the result of --target and --cluster
-	notes   []string  // for the manifest
-	decides bool      // the budget ends the rounds, not --reps
+	brokers    []string  // the programs of --broker
+	brokerKeys []string  // that all of them have
+	targets    []*target // the result of --target and --cluster
+	notes      []string  // for the manifest
+	decides    bool      // the budget ends the rounds, not --reps
 
 	chartOnly bool // the run is for the durability chart, and needs no curves
 
@@ -151,6 +154,7 @@ func (f *runFlags) declare(fl *pflag.FlagSet) {
 
 	fl.StringVar(&f.out, "out", "", "`directory` for the results (default results/TIME)")
 	fl.BoolVar(&f.details, "details", false, detailsUsage)
+	keepForFlag(fl, &f.keepFor)
 	fl.BoolVar(&f.dryRun, "dry-run", false, "print cells, time and disk space, and measure nothing")
 	fl.BoolVar(&f.draft.Resume, "resume", false, "resume the run in --out, or add rounds to it with a higher --budget or --reps")
 	fl.StringVar(&f.draft.Label, "label", "", "`name` of the run in reports")

@@ -47,6 +47,9 @@ type ombWorkload struct {
 	// Forks of the benchmark have these.
 	SampleRateMillis  int `yaml:"sampleRateMillis"`
 	LogIntervalMillis int `yaml:"logIntervalMillis"`
+	StartRate         any `yaml:"producerStartRate"`
+	AcceptableBacklog any `yaml:"acceptableBacklog"`
+	EnsureReady       any `yaml:"ensureTopicsAreReady"`
 
 	path  string // of the file
 	sizes string // as a level of --size
@@ -220,6 +223,15 @@ func (w *ombWorkload) set(fl *pflag.FlagSet) (notes []string, err error) {
 	if w.LogIntervalMillis != 0 {
 		note("logIntervalMillis", w.LogIntervalMillis, "progress is printed as without it")
 	}
+	if w.StartRate != nil {
+		note("producerStartRate", w.StartRate, "no rate is searched; --objective does that")
+	}
+	if w.AcceptableBacklog != nil {
+		note("acceptableBacklog", w.AcceptableBacklog, "a load is sustained if its backlog does not grow")
+	}
+	if w.EnsureReady != nil {
+		note("ensureTopicsAreReady", w.EnsureReady, "topics are always ready before the load")
+	}
 
 	producers := w.Topics * w.Producers
 	put("label", w.Name)
@@ -262,6 +274,8 @@ func (w *ombWorkload) set(fl *pflag.FlagSet) (notes []string, err error) {
 	}
 	if w.PayloadFile != "" && len(w.SizeDistribution) > 0 {
 		note("payloadFile", w.PayloadFile, "messageSizeDistribution replaces it")
+	} else if w.PayloadFile != "" && w.Randomized {
+		note("payloadFile", w.PayloadFile, "useRandomizedPayloads replaces it")
 	} else if w.PayloadFile != "" {
 		if path := findBeside(w.path, w.PayloadFile); path != "" {
 			put("payload", path)
@@ -302,7 +316,7 @@ func (w *ombWorkload) set(fl *pflag.FlagSet) (notes []string, err error) {
 	}
 	put("groups", strconv.Itoa(w.Subscriptions))
 	if w.BacklogGB > 0 {
-		put("backlog", strconv.Itoa(w.BacklogGB)+"GiB")
+		put("backlog", factor.FormatSize(max(1, int64(w.BacklogGB)<<10/int64(w.Subscriptions))<<20)) // the key is the sum over all subscriptions
 		if w.DrainRatio != 1 {
 			note("backlogDrainRatio", w.DrainRatio, "the backlog is drained whole")
 		}

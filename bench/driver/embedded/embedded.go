@@ -78,6 +78,7 @@ func (d Driver) Open(ctx context.Context, c harness.Config) (harness.Session, er
 	}
 
 	s := &session{
+		cell:   c,
 		opts:   o,
 		times:  times,
 		placed: placements{workers: int64(c.Workers)},
@@ -113,12 +114,14 @@ func listener(event func(kind, detail string, took time.Duration)) engine.EventL
 
 // session implements [harness.Session].
 type session struct {
-	opts   engine.Options
-	replay bool
-	log    log           // where messages go
-	store  *engine.Store // the log's store; with replicas nil until Verify opens the leader's copy
-	copies *copies       // nil without replicas
-	placed placements    // of ready batches
+	cell    harness.Config
+	readers *readers // nil until consumers have started
+	opts    engine.Options
+	replay  bool
+	log     log           // where messages go
+	store   *engine.Store // the log's store; with replicas nil until Verify opens the leader's copy
+	copies  *copies       // nil without replicas
+	placed  placements    // of ready batches
 
 	times *sendtime.Recorder // of log
 	seen  sendtime.Cursor
@@ -128,6 +131,8 @@ func (s *session) Abilities() (can harness.SessionAbilities) {
 	if s.copies != nil {
 		can.CaughtUp = s.copies.caughtUp
 	}
+	can.StoreDir = s.cell.Dir
+	can.Consume = s.consume
 	can.Events = s.events
 	can.Neighbour = s.Sender
 	if !s.opts.DispatchDisabled {
@@ -152,6 +157,11 @@ type sender struct {
 func (s *session) Sender(ops []*harness.Op) (harness.Sender, error) {
 	if s.opts.DispatchDisabled {
 		return s.readySender(ops), nil
+	}
+	if !s.cell.ConsumersWait {
+		if err := s.consume(context.Background()); err != nil {
+			return nil, err
+		}
 	}
 
 	n := &sender{
@@ -244,7 +254,7 @@ func (s *session) Config() map[string]string {
 
 func (s *session) Sync(ctx context.Context) error {
 	if s.copies == nil {
-		return s.log.Flush(ctx)
+		return errors.Join(s.log.Flush(ctx), s.readers.caughtUp(ctx))
 	}
 	for _, n := range s.copies.nodes {
 		if err := n.Flush(ctx); err != nil {
@@ -255,7 +265,7 @@ func (s *session) Sync(ctx context.Context) error {
 }
 
 func (s *session) Close() error {
-	var errs []error
+	errs := []error{s.readers.stop()}
 	if s.copies != nil {
 		errs = append(errs, s.copies.close())
 	}

@@ -51,6 +51,8 @@ type SessionAbilities struct {
 	Reorders bool
 	// Stock is true if the nodes are not ours: their documentation defines their acknowledgements.
 	Stock bool
+	// StoreDir has the files of all nodes; "" if it is not on this machine. Unless it is Config.Dir, the session has no Next.
+	StoreDir string
 	// Target has name, version and the settings that matter of the system under load; nil where they are unknown.
 	Target *results.Target
 

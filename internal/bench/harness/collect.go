@@ -17,8 +17,8 @@ func (p *partRun) collect(first, last snapshot) *Outcome {
 	t0, t1 := p.win.t0.Load(), p.win.t1.Load()
 	dur := seconds(t1 - t0)
 	at0, at1 := p.near(t0), p.near(t1)
-	if at0 == at1 {
-		// The phase was shorter than the time between two snapshots.
+	if at0 == at1 || p.win.uneven && p.fault == nil {
+		// The phase was shorter than the time between two snapshots, or a burst may be under way at its end.
 		at0, at1 = &first, &last
 	}
 
@@ -74,6 +74,7 @@ func (p *partRun) collect(first, last snapshot) *Outcome {
 	p.addConsumed(r, dur)
 	r.Backlog = p.backlog
 	r.Resources = p.resources(at0, at1, &first, &last)
+	r.Bill = p.bill(&first, &last)
 	if span := seconds(at1.at - at0.at); span > 0 {
 		r.Throughput.LogBytesPerS = float64(r.Resources.LogBytes) / span
 	}
@@ -271,6 +272,12 @@ func (p *partRun) resources(a, b, first, last *snapshot) results.Resources {
 		CtxSwitches:   b.ctx - a.ctx,
 		FreeDiskFrac:  last.freeFrac,
 	}
+	if p.guests == nil { // they report their counts late
+		res.SpanAcked = b.stored - a.stored
+	}
+	if periods := b.quota.Periods - a.quota.Periods; periods > 0 {
+		res.Throttled = new(float64(b.quota.Throttled-a.quota.Throttled) / float64(periods))
+	}
 	res.GCPauseP50US, res.GCPauseMaxUS = pausesBetween(a.pauses, b.pauses)
 	if p.watched {
 		res.TargetGCPauseMaxUS = new(us(p.longestGC))
@@ -437,23 +444,10 @@ func (p *partRun) deviceShares(res *results.Resources, first, last *snapshot) {
 
 	prep := last.target.PreparedBytes - first.target.PreparedBytes
 	share := float64(res.LogBytes) / float64(log)
-	own := diff(first.ownWrites, last.ownWrites)
-	if d := diff(first.target.DiskBytes, last.target.DiskBytes); d != nil && own != nil {
-		*own += *d
-	}
-	written := *dev
-	if own != nil {
-		// own misses writes to pages that were already dirty. The logs and the prepared bytes are a lower bound.
-		atLeast := log*int64(p.wl.Nodes()) + prep
-		written = max(*own, atLeast)
-		if p.turn == 0 { // else write-back falls into the turns of others too
-			written = min(*dev, written)
-		}
-	}
-
-	res.DevFinalBytes = new(int64(float64(written-prep)*share) + res.PrepareBytes)
-	if own != nil && res.DevWriteBytes != nil && *dev > 0 && p.turn == 0 {
-		foreign := float64(*dev-written) / float64(*dev)
+	written, apart := p.written(first, last)
+	res.DevFinalBytes = new(int64(float64(*written-prep)*share) + res.PrepareBytes)
+	if apart && res.DevWriteBytes != nil && *dev > 0 && p.turn == 0 {
+		foreign := float64(*dev-*written) / float64(*dev)
 		res.ForeignDevBytes = new(int64(foreign * float64(*res.DevWriteBytes)))
 	}
 }

@@ -24,6 +24,7 @@
 // turn and clock let a part pause. settings keeps searches between runs.
 // offered chooses the loads of open parts and curves, and floor repeats them on a target that does nothing.
 // life keeps a target for several parts, and settle waits for a quiet disk before each.
+// bill adds up what the messages have cost.
 // durability collects the evidence for the durability class.
 // watch fetches events and profiles from the nodes, events keeps the former, and causes explains the slowest messages.
 // source yields the messages of a worker, and shaped has what mixed sizes, ramps, bursts and traces add.

@@ -26,6 +26,21 @@ type UnsupportedError struct{ Why string }
 
 func (e *UnsupportedError) Error() string { return e.Why }
 
+// TargetError is a failure of the system under load, at its start or later.
+type TargetError struct {
+	Err     error
+	atStart bool
+}
+
+func (e *TargetError) Error() string { return e.Err.Error() }
+
+func (e *TargetError) Unwrap() error { return e.Err }
+
+// failedStart ends a cell whose servers did not start. The other cells go on.
+type failedStart struct{ UnsupportedError }
+
+func (e *failedStart) Unwrap() error { return &e.UnsupportedError }
+
 // Config is the input of a driver.
 type Config struct {
 	Cell         results.Cell
@@ -104,6 +119,9 @@ type Counters struct {
 	PreparedBytes int64
 	Unprepared    int64 // segments used before they were ready
 	Stalls        int64
+	LogEnd        int64 // as the leaders report it; 0: they do not
+	// ReplayedBytes is the log that the nodes have read again at their start.
+	ReplayedBytes *int64
 	// EarlyAcks counts how often the target found that it had acknowledged data before it was as safe as promised.
 	EarlyAcks *int64
 
@@ -111,9 +129,11 @@ type Counters struct {
 	CPUNanos     *int64 // user and system
 	CompileNanos *int64 // the part of it in which JVMs compiled
 	RSSBytes     *int64
-	RSSAnonBytes *int64 // without the page cache
-	DiskBytes    *int64 // dirtied or written
-	Syscalls     *int64 // reads and writes
+	RSSAnonBytes *int64            // without the page cache
+	DiskBytes    *int64            // dirtied or written
+	ReadBytes    *int64            // from the disk
+	Syscalls     *int64            // reads and writes
+	Nodes        []results.NodeUse // see AddNode
 	// ClientNanos is the CPU time of other processes that help to generate the load; nil if there are none.
 	ClientNanos *int64
 

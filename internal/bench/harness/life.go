@@ -34,6 +34,7 @@ type life struct {
 
 	books ledger.Books
 	parts []lifePart
+	taken results.Taken
 
 	written, largest int64 // bytes of log: of all parts, and the most of one
 	unanswered       bool  // a message may still be stored, behind those of another part
@@ -71,6 +72,7 @@ func (l *life) add(p *partRun, written int64) {
 	l.books.Acked.Union(&books.Acked)
 	l.largest = max(l.largest, written-l.written)
 	l.written = written
+	l.taken.Add(p.taken(), 1)
 	_, sent, _ := p.published()
 	l.unanswered = p.stored() < sent
 }
@@ -87,7 +89,7 @@ func (l *life) audit(ctx context.Context) (audited []*job, _ error) {
 		next := sort.Search(len(l.parts), func(i int) bool { return l.parts[i].first > seq })
 		return l.parts[next-1].lane(seq)
 	}
-	reorders := AbilitiesOf(l.session).Reorders
+	can := AbilitiesOf(l.session)
 	began := time.Now()
 	a := ledger.NewAuditor(l.runID, &l.books)
 	if err := l.session.Verify(ctx, a); err != nil {
@@ -103,14 +105,18 @@ func (l *life) audit(ctx context.Context) (audited []*job, _ error) {
 	}
 	outcomes := ledger.Outcomes(a, before[min(1, len(before)):])
 	last := outcomes[len(outcomes)-1]
-	if reorders {
+	if can.Reorders {
 		last.Reordered = 0
 	}
 	if len(audited) == 0 && !last.OK() {
 		return nil, fmt.Errorf("not every message could be read back as it was sent: %s", last.Said())
 	}
+	space := spaceOf(&l.side.w, can.StoreDir, nil, l.taken)
 	for i, j := range audited {
 		r := j.out.Result
+		if r.Bill != nil {
+			r.Bill.Space = space
+		}
 		r.Verify = outcomes[i]
 		r.Verify.TookS = time.Since(began).Seconds()
 		start := began.Sub(r.Started).Seconds()

@@ -83,6 +83,9 @@ func (w *Workload) validateLoads(complain func(format string, args ...any)) {
 		complain("--connections=%d with --producers=%d: a connection needs a producer, use at most %d",
 			n, c.Producers, c.Producers)
 	}
+	if c.Driver == factor.Embedded && c.Consumers > 0 && (c.Mode().Replicated() || c.Extra["path"] != "") {
+		complain("--consumers with --driver=embedded and --repl or --path: its readers follow the queues of one store, use --driver=wire")
+	}
 	if groups := Groups(c); groups > 1 && groups*c.Consumers > factor.MaxConsumers {
 		complain("--groups=%d times --consumers=%d is above %d connections: lower one of them",
 			groups, c.Consumers, factor.MaxConsumers)

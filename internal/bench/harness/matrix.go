@@ -55,6 +55,8 @@ type Plan struct {
 
 	// Drivers by name. Those that are an io.Closer are closed at the end of the run.
 	Drivers map[string]Driver
+	// Files has the paths of the inputs of which the run keeps copies, by their names in the manifest.
+	Files map[string]string
 	// Absent are cells that no driver can measure; Check moves them here.
 	Absent []results.Absent
 	// ServerWarmup is the length of an unmeasured load for servers that compile their code while they run; see
@@ -170,6 +172,9 @@ func Run(ctx context.Context, p Plan) (_ *results.Store, err error) {
 		}
 	}
 	defer undo()
+	if err := st.KeepInputs(m, p.Files); err != nil {
+		return nil, err
+	}
 
 	r := &matrixRun{
 		p:        &p,
@@ -629,6 +634,10 @@ func (r *matrixRun) part(ctx context.Context, rep *results.Rep, t Task) (out *Ou
 	choosy := driverAbilities(driver).Can != nil && p.Elsewhere == nil
 	if choosy && err != nil && !errors.As(err, new(*UnsupportedError)) {
 		err = &UnsupportedError{fmt.Sprintf("%s: %s", rep.Cell.Driver, oneLine(err))}
+	}
+	if failed, ok := errors.AsType[*TargetError](err); ok && failed.atStart && w.Cell.Networked() && len(p.Cells) > 1 &&
+		!errors.As(err, new(*UnsupportedError)) && !errors.As(err, new(*UsageError)) && w.Cell.Extra["target"] == "" {
+		err = &failedStart{UnsupportedError{fmt.Sprintf("cell %s did not start: %s", id, oneLine(err))}}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cell %s, round %d, %s loop: %w", id, rep.Block+1, t.Part, err)

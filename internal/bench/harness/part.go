@@ -58,6 +58,7 @@ type partRun struct {
 	phases  []results.Phase  // in ns of the clock until the end
 	caught  int64            // when every replica held everything; 0 without replicas
 	backlog *results.Backlog // nil without one
+	filled  results.Taken    // before the load
 	synced  atomic.Bool      // the final sync is done: consumers will receive nothing more
 
 	side   *turns.Side   // nil if the part has the machine to itself
@@ -127,11 +128,20 @@ func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 	if w.Cell.Extra["target"] != "" {
 		p.disk = diskOf(session)
 	}
+	var files diskstats.Files
+	if dir := p.can.StoreDir; dir != "" && dir != p.dir {
+		files = diskstats.FilesIn(dir) // of earlier loads
+	}
 	endPhase("")
 
 	if err := p.settle(ctx); err != nil {
 		return nil, err
 	}
+	defer func() {
+		if err != nil && w.Cell.Networked() {
+			err = &TargetError{Err: err}
+		}
+	}()
 
 	defer p.closeSources()
 	if err := p.makeWorkers(ctx, session, topics); err != nil {
@@ -163,6 +173,7 @@ func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 			return nil, err
 		}
 	}
+	p.filled = p.taken()
 	p.schedule()
 	first := p.snapshot(session)
 	draining := run.New(ctx, "bench/drain")
@@ -243,6 +254,7 @@ func (p *partRun) do(ctx context.Context) (_ *Outcome, err error) {
 	endPhase("")
 	out.Result.Verify = v
 	out.Result.Groups = p.groups
+	p.completeBill(out.Result, session, files)
 	p.finishPhases(out.Result)
 	return out, nil
 }
@@ -284,6 +296,9 @@ func (p *partRun) open(ctx context.Context, topics []string) (session Session, e
 		session, err = p.driver.Open(ctx, c)
 		return err
 	})
+	if err != nil {
+		err = &TargetError{Err: err, atStart: true}
+	}
 	return session, err
 }
 
@@ -637,6 +652,9 @@ func (p *partRun) snapshot(session Session) snapshot {
 	s.add(&p.others, -1)
 	<-p.onTurn
 	s.due, s.sent, s.acked = p.published()
+	for _, w := range p.workers {
+		s.stored += w.pub.stored.Load()
+	}
 	s.consumed = p.leastConsumed()
 	p.mu.Lock()
 	p.snaps = append(p.snaps, s)

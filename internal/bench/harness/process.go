@@ -1,12 +1,15 @@
 package harness
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"strconv"
 	"strings"
 
 	"github.com/prometheus/procfs"
+
+	"rmq/internal/measure/results"
 )
 
 // ticksPerSecond is USER_HZ, the same on every Linux that Go runs on.
@@ -30,7 +33,18 @@ func (c *Counters) AddProcess(pid int) {
 	}
 	if io, err := p.IO(); err == nil {
 		addTo(&c.DiskBytes, int64(io.WriteBytes))
+		addTo(&c.ReadBytes, int64(io.ReadBytes))
 		addTo(&c.Syscalls, int64(io.SyscR+io.SyscW))
+	}
+}
+
+// AddNode is AddProcess for a process that stores messages, whose share of the bill is shown.
+func (c *Counters) AddNode(name string, pid int) {
+	value := func(n *int64) int64 { return *cmp.Or(n, new(int64)) }
+	cpu, memory := value(c.CPUNanos), value(c.RSSAnonBytes)
+	c.AddProcess(pid)
+	if c.CPUNanos != nil {
+		c.Nodes = append(c.Nodes, results.NodeUse{Name: name, CPUS: seconds(*c.CPUNanos - cpu), MemoryBytes: value(c.RSSAnonBytes) - memory})
 	}
 }
 

@@ -83,9 +83,12 @@ func (r *matrixRun) skipUnsupported(ctx context.Context, c results.Cell, err err
 	if !ok || ctx.Err() != nil {
 		return err
 	}
-	r.manifest.Absent = append(r.manifest.Absent, results.Absent{Cell: c, Why: cannot.Why})
+	r.manifest.Absent = append(r.manifest.Absent, results.Absent{Cell: c, Why: cannot.Why, Failed: errors.As(err, new(*failedStart))})
 	r.p.Progress(Progress{Phase: "warning", Detail: cannot.Why})
 	if len(r.manifest.Absent) == len(r.p.Cells)+len(r.p.Absent) {
+		if errors.As(err, new(*failedStart)) {
+			return &TargetError{Err: cannot}
+		}
 		return cannot
 	}
 	return nil

@@ -15,10 +15,11 @@ import (
 
 	"rmq/internal/base/host"
 	"rmq/internal/base/vfs"
+	"rmq/internal/measure/cpuquota"
 	"rmq/internal/measure/diskstats"
 )
 
-// hostCPU returns the times of all cores together from /proc/stat, in seconds; nil where they are missing.
+// hostCPU returns the times of the cores that this process may use from /proc/stat, in seconds; nil where they are missing.
 func hostCPU() (busy, steal *float64) {
 	fs, err := procfs.NewDefaultFS()
 	if err != nil {
@@ -28,7 +29,15 @@ func hostCPU() (busy, steal *float64) {
 	if err != nil {
 		return nil, nil
 	}
-	return busyAndSteal(stat.CPUTotal)
+	if runtime.NumCPU() >= len(stat.CPU) {
+		return busyAndSteal(stat.CPUTotal)
+	}
+	busy, steal = new(0.0), new(0.0)
+	for _, core := range cpuquota.Cores() {
+		b, s := busyAndSteal(stat.CPU[int64(core)])
+		busy, steal = sum(busy, b), sum(steal, s)
+	}
+	return busy, steal
 }
 
 // busyAndSteal is hostCPU for the given times.
@@ -64,17 +73,18 @@ func dirtyBytes() *int64 {
 	return signed(meminfo().DirtyBytes)
 }
 
-// ownWrites returns the bytes that this process dirtied or wrote, less those whose write-back was cancelled.
-func ownWrites() *int64 {
+// ownIO returns the bytes that this process dirtied or wrote, less those whose write-back was cancelled, and those that it read
+// from a disk.
+func ownIO() (written, read *int64) {
 	self, err := procfs.Self()
 	if err != nil {
-		return nil
+		return nil, nil
 	}
 	io, err := self.IO()
 	if err != nil {
-		return nil
+		return nil, nil
 	}
-	return diff(&io.CancelledWriteBytes, signed(&io.WriteBytes))
+	return diff(&io.CancelledWriteBytes, signed(&io.WriteBytes)), signed(&io.ReadBytes)
 }
 
 // waitedForCPU returns the seconds for which the threads of this process were runnable and had no core; nil if the kernel
@@ -177,6 +187,8 @@ type snapshot struct {
 	steal      *float64 // seconds
 	disk       diskstats.Counts
 	ownWrites  *int64 // bytes
+	ownReads   *int64 // bytes
+	quota      cpuquota.Counts
 	dirty      *int64 // bytes
 	swap       *int64 // pages in and out
 	mhz        *float64
@@ -191,6 +203,7 @@ type snapshot struct {
 	target     Counters
 
 	due, sent, acked int64 // messages of all workers
+	stored           int64 // those of acked that have not failed
 	consumed         int64 // by the slowest consumer group
 }
 
@@ -209,7 +222,7 @@ func takeSnapshot(c *clock, d diskstats.Device, dir string, target func() Counte
 		procCPU:    processCPU(),
 		procWait:   waitedForCPU(),
 		disk:       d.Read(),
-		ownWrites:  ownWrites(),
+		quota:      cpuquota.Read(),
 		dirty:      dirtyBytes(),
 		swap:       swapPages(),
 		mhz:        cpuMHz(),
@@ -217,6 +230,7 @@ func takeSnapshot(c *clock, d diskstats.Device, dir string, target func() Counte
 		goroutines: runtime.NumGoroutine(),
 	}
 	s.hostCPU, s.steal = hostCPU()
+	s.ownWrites, s.ownReads = ownIO()
 	_, s.freeFrac = freeSpace(dir)
 	s.ctx = host.ContextSwitches()
 

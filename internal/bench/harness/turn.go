@@ -103,6 +103,7 @@ func (s *snapshot) add(o *snapshot, sign int64) {
 	addSigned(&s.hostCPU, o.hostCPU, sign)
 	addSigned(&s.steal, o.steal, sign)
 	addSigned(&s.ownWrites, o.ownWrites, sign)
+	addSigned(&s.ownReads, o.ownReads, sign)
 	addSigned(&s.disk.WriteBytes, o.disk.WriteBytes, sign)
 	addSigned(&s.disk.Writes, o.disk.Writes, sign)
 	addSigned(&s.disk.ReadBytes, o.disk.ReadBytes, sign)

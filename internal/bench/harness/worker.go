@@ -74,10 +74,11 @@ type worker struct {
 	ahead    shape.Source // at message seen
 	offer    *offer       // nil unless the rate varies
 
-	sized     *ledger.Sized // replaces payload where the source has sizes
-	leastSize int
-	anonymous ledger.Set // see ledger.Books
-	producers int        // number of connections, if the source selects one
+	sized      *ledger.Sized // replaces payload where the source has sizes
+	leastSize  int
+	sizedBytes int64      // of its bodies that were acknowledged
+	anonymous  ledger.Set // see ledger.Books
+	producers  int        // number of connections, if the source selects one
 
 	topics  []string
 	payload *ledger.Payload
@@ -352,6 +353,9 @@ func (w *worker) drain() int {
 
 // book records the outcome of a message for the audit.
 func (w *worker) book(o *Op) {
+	if o.Err == nil {
+		w.sizedBytes += o.size
+	}
 	switch {
 	case w.tally != nil:
 		w.tally.Answered(o.seq, o.Err == nil)

@@ -67,7 +67,7 @@ func TestCheck(t *testing.T) {
 		"wire async messageIndexEnable maybe":        "maybe",
 	} {
 		w := strings.Fields(line)
-		err := Check(w[2], []results.Cell{cell(w[0], w[1], w[2], w[3])})
+		err := Check(w[2], []results.Cell{cell(w[0], w[1], w[2], w[3])}, nil)
 		if want == "" {
 			require.NoError(t, err, line)
 		} else {

@@ -3,6 +3,7 @@ package brokerkeys
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 
@@ -39,14 +40,18 @@ var rules = []rule{
 }
 
 // Check rejects a key that is unknown, has an invalid value, would make a cell's other factors untrue, or has an effect
-// in none of the cells.
-func Check(key string, cells []results.Cell) error {
+// in none of the cells. ofBuild lists the keys of the brokers under test. They check those themselves that this program lacks.
+func Check(key string, cells []results.Cell, ofBuild []string) error {
 	if err := checkEffect(key, cells); err != nil {
 		return fmt.Errorf("--set %s: %w", key, err)
 	}
 	for _, c := range cells {
 		keys := factor.Keys(c.Extra)
 		delete(keys, "preferredLeaderId") // only a member can check it
+		maps.DeleteFunc(keys, func(key, _ string) bool {
+			own := slices.ContainsFunc(conf.KnownKeys(), func(k config.Known) bool { return k.Name == key })
+			return !own && c.Networked() && slices.Contains(ofBuild, key)
+		})
 		if _, err := load(keys); err != nil {
 			return err
 		}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"time"
 
 	"rmq/internal/base/host"
@@ -53,4 +54,34 @@ func PredatesModes(ctx context.Context, broker string) bool {
 	cmd.WaitDelay = time.Second
 	help, err := cmd.CombinedOutput()
 	return err == nil && bytes.Contains(help, []byte("mqbroker")) && !bytes.Contains(help, []byte("--replication-modes"))
+}
+
+// keyLine matches a key in the output of --print-config-item.
+var keyLine = regexp.MustCompile(`(?m)^(\w+)=`)
+
+// Keys returns the keys that all of some brokers print.
+func Keys(ctx context.Context, brokers []string) (keys []string) {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	have := map[string]int{}
+	for _, broker := range brokers {
+		cmd := exec.CommandContext(ctx, broker, "--print-config-item")
+		cmd.WaitDelay = time.Second
+		out, _ := cmd.Output() // it has none then, and each key of its own is rejected by name
+		for _, m := range keyLine.FindAllStringSubmatch(string(out), -1) {
+			if have[m[1]]++; have[m[1]] == len(brokers) {
+				keys = append(keys, m[1])
+			}
+		}
+	}
+	return keys
+}
+
+// Patch returns the file in which make build has left the uncommitted changes of a program's source; "" if there were none.
+func Patch(program string) string {
+	path := filepath.Join(filepath.Dir(program), "build.patch")
+	if st, err := os.Stat(path); err != nil || st.Size() == 0 {
+		return ""
+	}
+	return path
 }

@@ -25,11 +25,13 @@ const (
 )
 
 var (
-	brokers     = &Need{"brokers", useWire, func(t Target) bool { return t.Networked }}
-	notEngine   = &Need{"brokers", useWire, func(t Target) bool { return t.Networked || !t.Stores }}
-	readable    = &Need{"brokers that store messages", useWire, func(t Target) bool { return t.Networked && t.Stores }}
-	rawRequests = &Need{"brokers of RocketMQ", useWire, func(t Target) bool { return RawRequests.Of(t.Driver) }}
-	compressing = &Need{"a client that compresses batches", "use --driver=rmq, kafka or pulsar", func(t Target) bool {
+	brokers       = &Need{"brokers", useWire, func(t Target) bool { return t.Networked }}
+	notEngine     = &Need{"brokers", useWire, func(t Target) bool { return t.Networked || !t.Stores }}
+	readable      = &Need{"brokers that store messages", useWire, func(t Target) bool { return t.Networked && t.Stores }}
+	consumable    = &Need{"brokers or the engine", useWire, func(t Target) bool { return t.Networked || t.Driver == Embedded }}
+	keepsMessages = &Need{"brokers that store messages, or the engine", useWire, func(t Target) bool { return consumable.has(t) && t.Stores }}
+	rawRequests   = &Need{"brokers of RocketMQ", useWire, func(t Target) bool { return RawRequests.Of(t.Driver) }}
+	compressing   = &Need{"a client that compresses batches", "use --driver=rmq, kafka or pulsar", func(t Target) bool {
 		return Compresses.Of(t.Driver) || External.Of(t.Driver)
 	}}
 	engineAlone = &Need{"the engine in this process", "use --driver=embedded", func(t Target) bool { return t.Driver == Embedded }}

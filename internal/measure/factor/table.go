@@ -110,7 +110,7 @@ var Table = []*Factor{
 	},
 	{
 		Name: "consumers", Group: Consumers, Help: "`numbers` of consumers in each consumer group",
-		Default: "0", parse: between(0, MaxConsumers), label: counted("consumer"), Needs: brokers,
+		Default: "0", parse: between(0, MaxConsumers), label: counted("consumer"), Needs: consumable,
 		applies: func(c Levels, given Given) bool { return given("consumers") || c["consumers"] == "" }, // a named load has its own
 	},
 	{
@@ -131,11 +131,11 @@ var Table = []*Factor{
 	},
 	{
 		Name: "groups", Group: Consumers, Help: "`numbers` of consumer groups; each gets every message",
-		Default: "1", Neutral: "1", parse: between(1, MaxConsumers), label: counted("consumer group"), Needs: readable, Consumes: true,
+		Default: "1", Neutral: "1", parse: between(1, MaxConsumers), label: counted("consumer group"), Needs: keepsMessages, Consumes: true,
 	},
 	{
 		Name: "backlog", Group: Consumers, Help: "`sizes` of the backlog when the consumers begin",
-		Default: "0", Neutral: "0B", parse: sizeFrom(0), label: except("%s backlog", "0B", "no backlog"), Needs: readable, Consumes: true,
+		Default: "0", Neutral: "0B", parse: sizeFrom(0), label: except("%s backlog", "0B", "no backlog"), Needs: keepsMessages, Consumes: true,
 	},
 	{
 		Name: "ack", Group: Consumers, Help: "pop instead of pull, with these `acks`: each (grpc only), batch, none",
@@ -166,7 +166,7 @@ var Table = []*Factor{
 	},
 	{
 		Name: "topic_kind", Group: Producers, Help: "`kinds` of topics: ordinary, batch (queue.type=BatchCQ), lite (default lite above 100000 topics)",
-		Neutral: "ordinary", Blank: true, parse: oneOf("ordinary", "batch", "lite"), Needs: notEngine,
+		Neutral: "ordinary", Blank: true, parse: oneOf("ordinary", "batch", "lite"), label: words("%s topics"), Needs: notEngine,
 		apply: func(c Levels, level string, given Given) {
 			c["topic_kind"] = level
 			if level == "lite" && !given("queues") {

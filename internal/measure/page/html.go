@@ -26,6 +26,8 @@ const pageFrame = `<!doctype html>
 <title>%s</title>
 <style>
 %s</style>
+<style id="chart-style" media="not all">
+%s</style>
 </head>
 <body>
 <main>
@@ -47,7 +49,7 @@ type Web struct {
 func htmlPage(page *Block) string {
 	var body, all Web
 	body.block(page, 1)
-	all.Printf(pageFrame, page.Title, template.HTML(Style), body.HTML(), template.HTML(pageScript))
+	all.Printf(pageFrame, page.Title, template.HTML(Style), template.HTML(chartStyle()), body.HTML(), template.HTML(pageScript))
 	return all.b.String()
 }
 

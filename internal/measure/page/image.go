@@ -16,7 +16,7 @@ type Image struct {
 	SVG  string
 }
 
-// The frame of an image. script.js draws the same one.
+// The frame of an image. script.js draws the same one, with the same style.
 const (
 	imageMargin  = 12
 	imageHeading = 24  // its height

@@ -66,7 +66,9 @@
         el.textContent = text;
         return el;
       }
-      add("style", document.querySelector("style").textContent + ".chart { background: var(--card); } .cursor { display: none; }");
+      add("style", document.getElementById("chart-style").textContent);
+      var paper = svg.insertBefore(add("rect", ""), svg.firstChild);
+      Object.entries({ class: "paper", x: -12, y: -36, width: w, height: h }).forEach(function (a) { paper.setAttribute(a[0], a[1]); });
       var heading = add("text", figure.dataset.title);
       heading.setAttribute("class", "value");
       heading.setAttribute("y", -12);
@@ -79,16 +81,18 @@
       link.click();
     });
   });
-  // A link to a folded cell unfolds it; paper shows everything.
+  // A link to a folded cell unfolds it; paper shows every section.
   function unfold() {
     var el = location.hash && document.getElementById(location.hash.slice(1));
-    if (el && el.tagName === "DETAILS" && !el.open) { el.open = true; el.scrollIntoView(); }
+    if (!el) { return; }
+    for (var d = el.closest("details"); d; d = d.parentElement.closest("details")) { d.open = true; }
+    el.scrollIntoView();
   }
   window.addEventListener("hashchange", unfold);
   unfold();
   var folded = [];
   window.addEventListener("beforeprint", function () {
-    folded = Array.prototype.filter.call(document.querySelectorAll("details"), function (d) { return !d.open; });
+    folded = Array.prototype.filter.call(document.querySelectorAll("details:not(details details)"), function (d) { return !d.open; });
     folded.forEach(function (d) { d.open = true; });
   });
   window.addEventListener("afterprint", function () { folded.forEach(function (d) { d.open = false; }); });

@@ -65,6 +65,10 @@ func (f *field) choices() (out []choice) {
 // columns returns a choice in words: the mode, its figure, and that as a share of the best.
 func (f *field) columns(c choice) (take, figure, share string) {
 	take = c.take
+	cell := c.cells[0].Cell
+	if cell.Mode().Replicated() && !slices.ContainsFunc(f.modes, func(m *mode) bool { return m.cells[0].Cell.Repl != cell.Repl }) {
+		take += ", " + phrase("repl", cell.Repl) // all modes have it, and the advice depends on it
+	}
 	if c.claimed() {
 		take += " (claimed)"
 	}
@@ -79,6 +83,16 @@ func (f *field) columns(c choice) (take, figure, share string) {
 		return take, rangeText(c.medians(), results.FormatCount), "< 1 %"
 	}
 	return take, rangeText(c.medians(), results.FormatCount), fmt.Sprintf("%.0f %%", 100*c.share)
+}
+
+// latencies returns the p99 of each cell that has sustained the load on a schedule.
+func (c choice) latencies() (us []float64) {
+	for _, v := range c.cells {
+		if v.Open != nil && v.Open.Comparable() && v.Open.P99.N > 0 {
+			us = append(us, v.Open.P99.Median)
+		}
+	}
+	return us
 }
 
 // whereOverloaded continues a sentence on a load that was too high; "" if that holds for all settings.
@@ -144,7 +158,7 @@ func (r *Renderer) choiceTables() *page.Block {
 		if f.objective != "" {
 			unit = "msg/s, " + f.objective
 		}
-		t := &page.Table{Class: "choices", Bare: true}
+		t := &page.Table{Class: "choices", Bare: true, Spare: []string{"of best", "p99"}}
 		above := ""
 		for _, c := range f.choices() {
 			take, figure, share := f.columns(c)
@@ -158,6 +172,9 @@ func (r *Renderer) choiceTables() *page.Block {
 			row.Left("take", take)
 			row.Left(unit, figure)
 			row.Left("of best", share)
+			if p99 := c.latencies(); f.rate == 0 && f.objective == "" && len(p99) > 0 {
+				row.Left("p99", rangeText(p99, usText))
+			}
 
 			line := f.sentence(c)
 			if slices.Contains(r.varying, "repl") {

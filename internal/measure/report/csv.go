@@ -21,7 +21,11 @@ type csvFile struct {
 	lines  int
 }
 
+// text puts an apostrophe before what a spreadsheet would compute. A label can come from somebody else's file.
 func (f *csvFile) text(name, field string) {
+	if _, err := strconv.ParseFloat(field, 64); err != nil && strings.IndexAny(strings.TrimLeft(field, " \t\r\n"), "=+-@") == 0 {
+		field = "'" + field
+	}
 	if f.lines == 0 && !slices.Contains(f.heads, name) {
 		f.heads = append(f.heads, name)
 	}
@@ -68,8 +72,10 @@ func (r *Renderer) writeCSV(w io.Writer, first []string, write func(*csvFile, *r
 	f := &csvFile{
 		out:    csv.NewWriter(w),
 		heads:  slices.Concat([]string{"run", "label", "started"}, factors, []string{"run_of_setting", "loop", "grade"}, first),
-		fields: map[string]string{"run": r.run.Manifest.RunID, "label": r.run.Manifest.Label},
+		fields: map[string]string{},
 	}
+	f.text("run", r.run.Manifest.RunID)
+	f.text("label", r.run.Manifest.Label)
 	for _, v := range r.cells {
 		f.number("size_bytes", float64(v.Cell.SizeBytes), false)
 		for _, name := range factors {

@@ -17,6 +17,7 @@
 //	grid choices systems screen   its answer: the matrix, the best choices, tables of systems, a single cell
 //	tried steady hosts            the search for settings and its referees; drift over time; the machines
 //	durability* faultsum          speed beside loss and outage; the trials of a cell
+//	bill figure                   what messages cost; one metric over one factor
 //	breakdown                     where the time went, and the causes of the slowest messages
 //	marks                         the floor; footnotes on a fall of throughput, on steal time, on a figure near the floor
 //	faults                        outage and loss

@@ -19,7 +19,6 @@ type grid struct {
 	others     []string // the factors of the blocks
 	cells      []*cellView
 	loads      bool // cells show their offered loads, because the legend cannot name a single one
-	codes      bool // cells show their durability classes
 }
 
 // grid arranges the cells that ran. Rows, columns and blocks keep the order of the matrix.
@@ -70,9 +69,9 @@ func (v *cellView) broken() bool {
 // class is the small label of a cell: its durability class, marked where only the flags claim it.
 func (v *cellView) class() string {
 	if v.any().Claimed {
-		return string(v.any().Class) + "?"
+		return v.any().Class.Means() + "?"
 	}
-	return string(v.any().Class)
+	return v.any().Class.Means()
 }
 
 // head names a level in full, for the edge of a table.
@@ -198,8 +197,6 @@ func (g *grid) cellLines(v *cellView) []string {
 	first := v.rateText()
 	if v.broken() {
 		first = results.FormatCount(v.rate().Median) + "  BROKEN"
-	} else if g.codes {
-		first += "  " + v.class()
 	}
 	if v.Closed == nil {
 		return []string{first, v.median(), v.tail(), v.spread(), ""}
@@ -370,17 +367,17 @@ func (r *Renderer) sharedLoads() []float64 {
 }
 
 // promises lists the durability classes of the run, each with the failure that loses a message.
-func (r *Renderer) promises() *page.Facts {
-	f := &page.Facts{
-		Width: len(results.ClassD1L),
-		Class: "promises",
-	}
+func (r *Renderer) promises() page.List {
+	var said []string
 	for _, c := range r.classes() {
-		f.Add(string(c), c.Means()+": "+c.Loses())
+		var modes []string
+		for _, v := range filter(r.ran(), func(v *cellView) bool { return v.any().Class == c }) {
+			modes = appendNew(modes, levelWords(v.Cell, []string{"flush", "repl"}))
+		}
+		said = append(said, fmt.Sprintf("%s (%s): %s.", page.UpperFirst(c.Means()), strings.Join(modes, "; "), c.Loses()))
 	}
-	claimed := func(s *results.CellSummary) bool { return s.Claimed }
-	if slices.ContainsFunc(r.sum.Cells, claimed) {
-		f.Add("?", "claimed: no counter of the nodes has checked the class")
+	if slices.ContainsFunc(r.sum.Cells, func(s *results.CellSummary) bool { return s.Claimed }) {
+		said = append(said, "A class with ? is claimed: no counter of the nodes has checked it.")
 	}
-	return f
+	return page.ListOf("- ", said)
 }

@@ -215,10 +215,7 @@ func TestHTMLPicture(t *testing.T) {
 		"narrow-dark": {"--window-size=500,1600", "--blink-settings=preferredColorScheme=0"},
 	} {
 		shot := filepath.Join(dir, name+".png")
-		args := append([]string{
-			"--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
-			"--disable-component-update", "--disable-sync", "--hide-scrollbars", "--user-data-dir=" + t.TempDir(), "--screenshot=" + shot,
-		}, look...)
+		args := append(append(headless(t), "--screenshot="+shot), look...)
 		out, err := exec.CommandContext(t.Context(), browser, append(args, "file://"+file)...).CombinedOutput()
 		require.NoError(t, err, "%s", out)
 		f, err := os.Open(shot)

@@ -39,6 +39,9 @@ func (v *cellView) onCurve() bool {
 	return v.Open != nil && !v.Open.OnlyInvalid && !v.Open.Counted()[0].Open.Load.Uneven
 }
 
+// leastSamples gives the p99 of a further load 50 slower messages. With fewer, a curve zigzags.
+const leastSamples = 5000
+
 // newCurve collects the open parts of cells that differ only in their rate, and the further loads of their rounds.
 func newCurve(name string, cells []*cellView) *loadCurve {
 	c := &loadCurve{name: name, cells: cells}
@@ -60,7 +63,14 @@ func newCurve(name string, cells []*cellView) *loadCurve {
 	}
 	for offered, rounds := range groupBy(further, func(p results.LoadPoint) float64 { return p.OfferedPerS }) {
 		kept := filter(rounds, func(p results.LoadPoint) bool { return p.Sustained })
-		c.points = append(c.points, loadPoint{offered: offered, rounds: rounds, sustained: 2*len(kept) > len(rounds)})
+		at := loadPoint{offered: offered, rounds: rounds, sustained: 2*len(kept) > len(rounds)}
+		var samples int64
+		for _, round := range rounds {
+			samples += round.Latency.N
+		}
+		if samples >= leastSamples || !at.sustained {
+			c.points = append(c.points, at)
+		}
 	}
 	slices.SortStableFunc(c.points, func(a, b loadPoint) int { return cmp.Compare(a.offered, b.offered) })
 	return c

@@ -61,12 +61,13 @@ func TestBacklogIsTold(t *testing.T) {
 	require.Contains(t, strings.Join(strings.Fields(text.String()), " "), "backlog 1.05 M messages drained in 4 s, at 262 k msg/s per consumer group, while ")
 }
 
-// withCurve adds a load with a median p50 of 200 µs, and one that is not sustained.
+// withCurve adds a load with a median p50 of 200 µs, one with too few messages to be shown, and one that is not sustained.
 func withCurve(o resultstest.Options) resultstest.Options {
 	return edited(o, func(r *results.Rep) {
 		us := []float64{900, 100, 200}[r.Block]
 		r.Curve = []results.LoadPoint{
-			{OfferedPerS: 2e3, AckedPerS: 2e3, Latency: results.Latency{P50: us, P99: 2 * us}, Sustained: true},
+			{OfferedPerS: 2e3, AckedPerS: 2e3, Latency: results.Latency{N: 2000, P50: us, P99: 2 * us}, Sustained: true},
+			{OfferedPerS: 1e3, AckedPerS: 1e3, Latency: results.Latency{N: 1000, P50: 1, P99: 1}, Sustained: true},
 			{OfferedPerS: 18e3, AckedPerS: 15e3, Latency: results.Latency{P50: 9e6, P99: 9e6}},
 		}
 	})

@@ -191,6 +191,7 @@ func (p *plot) drawLine(s *svg, l series, xs, ys scale) {
 // drawLimits draws the limits that are on the scale, and names those that are off it.
 func (p *plot) drawLimits(s *svg, xs, ys scale) {
 	edge := ys.to
+	var labelled []float64
 	for _, m := range p.limits {
 		text := m.label + " " + p.y.format(m.value)
 		if m.value > ys.hi {
@@ -199,7 +200,12 @@ func (p *plot) drawLimits(s *svg, xs, ys scale) {
 			continue
 		}
 		s.line("limit", xs.from, ys.at(m.value), xs.to, ys.at(m.value))
-		s.text("limit-text", "end", xs.to-4, ys.at(m.value)-4, "limit: "+text)
+		y := ys.at(m.value) - 4
+		for slices.ContainsFunc(labelled, func(other float64) bool { return math.Abs(other-y) < 12 }) {
+			y += 12
+		}
+		labelled = append(labelled, y)
+		s.text("limit-text", "end", xs.to-4, y, "limit: "+text)
 	}
 }
 

@@ -299,3 +299,17 @@ func (r *Renderer) machine() string {
 func (t *systemsTable) heading() string {
 	return joined("; ", t.class.Means(), t.load)
 }
+
+// PublishReport writes a page for a run that compares no systems: its report, with the files beside it.
+func (r *Renderer) PublishReport(w io.Writer, beside Beside) error {
+	if err := r.finished(); err != nil {
+		return err
+	}
+	doc := r.answer(page.ForMarkdown, true)
+	if beside.Rates != "" {
+		doc.Add(page.Markup("![" + page.MdText(r.question()) + "](" + beside.Rates + ")"))
+	}
+	method := page.Titled("How this was measured", r.setupTable(),
+		lines(fmt.Sprintf("[%s](%[1]s) is the run itself: `rmqbench report` shows more of it, and `rmqbench repeat` measures it again.", beside.Run)))
+	return page.ForMarkdown.Write(w, doc.Add(method))
+}

@@ -3,7 +3,6 @@ package report
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 
 	"rmq/internal/measure/results"
@@ -137,10 +136,7 @@ func (t *systemsTable) entries(f figure) (entries []entry, failed []system) {
 
 		// A referee only produces, and only at full speed.
 		if tool := t.run.Manifest.ToolOf(v.Cell); tool != nil && f.name == throughput.name {
-			perS := tool.ToolPerS
-			if len(tool.ByRound) > 0 {
-				perS = slices.Sorted(maps.Values(tool.ByRound))
-			}
+			perS := tool.Figures()
 			s.name += " with " + tool.Tool
 			entries = append(entries, entry{system: s, value: results.EstimateOf(perS), sustained: true, tool: true})
 		}

@@ -21,15 +21,16 @@ type judged struct {
 	lowerWins bool
 	means     string // in place of the ratio
 	rounds    int
+	medians   float64 // the ratio of the figures in the tables; 0: not known
 }
 
 func ofDecision(d results.Decision) judged {
 	m := metricNamed(d.Metric)
-	return judged{d.Ratio, d.Low, d.High, verdict.Outcome(d.Verdict), m.Lower, d.Means, d.Rounds}.shown(m)
+	return judged{d.Ratio, d.Low, d.High, verdict.Outcome(d.Verdict), m.Lower, d.Means, d.Rounds, d.Medians}.shown(m)
 }
 
 func ofRatio(r results.Ratio, m results.Metric) judged {
-	j := judged{r.Value, r.Interval.Lo, r.Interval.Hi, verdict.Outcome(r.Outcome), m.Lower, r.Means, r.N}
+	j := judged{r.Value, r.Interval.Lo, r.Interval.Hi, verdict.Outcome(r.Outcome), m.Lower, r.Means, r.N, 0}
 	if m.Lower && r.Value > 0 {
 		j.ratio = 1 / j.ratio
 		j.low, j.high = 1/j.high, 1/j.low
@@ -81,7 +82,11 @@ func (j judged) figures() string {
 	if j.means != "" {
 		return j.means + " on average"
 	}
-	return fmt.Sprintf("%s × (%s)", ratioOf(j.ratio), j.interval())
+	detail := j.interval()
+	if j.medians > 0 && j.ratio > 0 && max(j.medians/j.ratio, j.ratio/j.medians) > 1+verdict.Band {
+		detail += "; medians " + ratioOf(j.medians)
+	}
+	return fmt.Sprintf("%s × (%s)", ratioOf(j.ratio), detail)
 }
 
 func (j judged) String() string { return joined(", ", string(j.outcome), j.figures()) }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"rmq/internal/measure/factor"
 	"rmq/internal/measure/page"
@@ -23,7 +24,8 @@ type Renderer struct {
 	decisions []results.Decision
 	cells     []*cellView
 	byID      map[string]*cellView
-	cuts      *Renderer // of the systems that were measured; nil without any in the folder
+	keepFor   time.Duration // see KeepFor
+	cuts      *Renderer     // of the systems that were measured; nil without any in the folder
 }
 
 // New reads a run. A file of another schema, or a damaged one, is refused by name.

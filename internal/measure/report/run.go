@@ -44,6 +44,7 @@ func (r *Renderer) HTML(w io.Writer, o HTMLOptions) error {
 	var nav page.Links
 	var details []page.Part
 	for _, b := range r.details(cells, r.rawData(o)) {
+		b.Fold = page.Folded
 		details = append(details, b)
 		if !b.Empty() {
 			nav = append(nav, page.Link{Text: b.Title, ID: b.ID})
@@ -105,13 +106,14 @@ func (r *Renderer) answer(f page.Form, detailed bool) *page.Block {
 		doc.Add(page.Text{Text: works.Text, Class: "works bad"})
 		works.Text = ""
 	}
+	doc.Add(page.Group("", r.fitSentences()), r.checkBlock(f))
 	if d := r.durability(); d != nil {
 		d.addTo(doc, f, detailed)
 	} else {
 		doc.Add(r.faultBlock())
 		r.addSpeed(doc, r.verdictBlock(f, detailed), f, detailed)
 	}
-	doc.Add(page.Group("", r.fitSentences()), r.checkBlock(f), works, page.Aside(r.title()), r.findings(detailed))
+	doc.Add(r.billBlock(detailed), works, page.Aside(r.title()), r.findings(detailed))
 	if f != page.ForTerminal {
 		doc.Add(r.circumstances()...)
 	}
@@ -143,11 +145,16 @@ func (r *Renderer) findings(detailed bool) page.List {
 
 // addSpeed adds the main figures, the advice and the verdicts.
 func (r *Renderer) addSpeed(doc, verdicts *page.Block, f page.Form, detailed bool) {
-	doc.Add(r.headline(f, detailed), r.trafficBlock(f, detailed), r.steadyBlock(f))
-	if slices.Contains(r.varying, results.FactorBroker) {
-		doc.Add(verdicts, r.choiceTables())
+	figures := page.Group("", r.headline(f, detailed), r.trafficBlock(f, detailed), r.steadyBlock(f))
+	// A run of builds or systems asks for the winner, and one of modes for advice.
+	answer, rest := r.choiceTables(), verdicts
+	if slices.Contains(r.varying, results.FactorBroker) || r.comparesSystems() && f == page.ForHTML {
+		answer, rest = rest, answer
+	}
+	if f == page.ForHTML { // charts would push the answer off the first screen
+		doc.Add(answer, page.ListOf("", r.run.Distortions()), figures, rest)
 	} else {
-		doc.Add(r.choiceTables(), verdicts)
+		doc.Add(figures, answer, rest)
 	}
 	doc.Add(r.hostsBlock())
 }
@@ -174,7 +181,6 @@ func (r *Renderer) headline(f page.Form, detailed bool) *page.Block {
 
 	// Where curves show all cells, the matrix would only repeat them.
 	g := r.grid()
-	g.codes = detailed && f == page.ForTerminal // the other forms have a table of settings
 	if len(g.rows) == 0 || r.onlyCurves() {
 		return b.Add(r.curveBlock(detailed))
 	}

@@ -175,7 +175,7 @@ func (r *Renderer) tails() []sentence {
 	timed := filter(r.cells, func(v *cellView) bool { return v.Open != nil && v.Open.Comparable() && v.Open.Samples > 0 })
 	if len(timed) > 0 {
 		worst := slices.MaxFunc(timed, func(a, b *cellView) int { return cmp.Compare(a.Open.Max, b.Open.Max) })
-		text := fmt.Sprintf("Highest latency: %s with %s", usText(worst.Open.Max), worst.Name)
+		text := fmt.Sprintf("Highest latency on a schedule, of all rounds: %s with %s", usText(worst.Open.Max), worst.Name)
 		text = joined("; cause: ", text, worstCause(worst.Open))
 		ss = append(ss, sentence{Text: text + ".", Link: worst.Anchor()})
 	}

@@ -28,7 +28,26 @@ func (r *Renderer) subject() string {
 		}
 		return count(len(levels), noun)
 	}
-	return fmt.Sprintf("%s: %s, %s, %s", page.UpperFirst(strings.Join(targets, " and ")), one(loads, "load"), one(sizes, "size"), one(rates, "rate"))
+	return page.UpperFirst(strings.Join(targets, " and ")) + ": " +
+		joined(", ", one(loads, "load"), one(sizes, "size"), one(rates, "rate"), r.sharedSettings())
+}
+
+// sharedSettings names what all of several cells have in common and a reader would not assume, beside the load.
+func (r *Renderer) sharedSettings() string {
+	if len(r.cells) < 2 {
+		return "" // its setting has a line of its own
+	}
+	named := []string{"driver", "target", "producers", "window", "consumers", "size", "rate", "load", "connections", factor.Replay}
+	var shared []string
+	c := r.cells[0].Cell
+	for _, f := range c.Factors() {
+		x := factor.Named(f.Name)
+		assumed := f.Level == "" || f.Level == "0" || f.Level == x.Default || f.Level == x.Neutral
+		if !assumed && !slices.Contains(named, f.Name) && !slices.Contains(r.varying, f.Name) {
+			shared = append(shared, f.Name)
+		}
+	}
+	return levelWords(c, shared)
 }
 
 // question is the title of a page: "Throughput and latency of rmq by flush mode and replication mode".

@@ -191,7 +191,7 @@ func textWidth(t string) float64 {
 	w := 0.0
 	for _, r := range t {
 		switch {
-		case strings.ContainsRune(" .,:;il|'1[]()", r):
+		case strings.ContainsRune(" .,:;il|'[]()", r):
 			w += 3.4
 		case strings.ContainsRune("mwMW%@", r):
 			w += 9.2

@@ -168,7 +168,7 @@ func (r *Renderer) costTable() *page.Table {
 	t := &page.Table{}
 	for v, s := range r.parts {
 		row := r.factorRow(t, v)
-		row.Left("durability", string(s.Class))
+		row.Left("durability", s.Class.Means())
 		group := "n/a"
 		if s.GroupSize > 0 {
 			group = results.FormatCount(s.GroupSize)
@@ -180,7 +180,7 @@ func (r *Renderer) costTable() *page.Table {
 		row.Right("messages a flush", group)
 		row.Right("disk bytes for each log byte", optText(s.WriteAmp, ratioText))
 		res := typical(s).Part(s.Part).Resources
-		row.Right("peak RSS", bytesText(res.RSSMaxBytes))
+		row.Right("memory of rmqbench", bytesText(res.RSSMaxBytes))
 		row.Right("GC pause max", gcPauseText(v.Cell, res))
 		if s.TargetCPUSPerM != nil {
 			row.Right("system calls", optText(s.TargetCallsPerM, results.FormatCount))

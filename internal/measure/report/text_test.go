@@ -137,7 +137,7 @@ func TestOneSettingIsBrief(t *testing.T) {
 	r := open(t, resultstest.Options{Cells: resultstest.Replicated([]string{"sync"}, []string{"raft"}, []int{1}), DurS: 1})
 	text := written(t, r.Text)
 	require.LessOrEqual(t, strings.Count(text, "\n"), 10, text)
-	for _, detail := range []string{"D5", "limited by", "p99.9", "of CPU", "not copied"} {
+	for _, detail := range []string{"Fsync, majority", "limited by", "p99.9", "of CPU", "not copied"} {
 		require.NotContains(t, text, detail)
 		require.Contains(t, written(t, r.Details), detail)
 	}

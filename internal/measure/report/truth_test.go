@@ -164,7 +164,7 @@ func TestTroublesAreTrue(t *testing.T) {
 	lost := truth{PerS: 1e5, P99US: 9e6, Broken: true}
 	run := known(2, p99(cell+"a", 1, 5), is(cell+"b", lost, truth{PerS: 1e5}), is(cell+"c", truth{PerS: 2000, P99US: 9e6}))
 	require.Equal(t, []string{
-		"Highest latency: 10 ms with x a.",
+		"Highest latency on a schedule, of all rounds: 10 ms with x a.",
 		"X c, open loop: not sustained: took 2 k of 8 k msg/s; 12000 messages had no response.",
 		"X b, open loop: 1 of 2 rounds broken and left out: 1 lost of 16000 acknowledged.",
 	}, said(t, open(t, run), "Highest", "open loop"))

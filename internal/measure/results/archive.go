@@ -27,7 +27,7 @@ const (
 	everything  detail = iota // the files as they are
 	wholePhases               // no histograms of single seconds, no list of the slowest messages
 	responses                 // of the histograms only that of the response
-	figures                   // no histograms and no series
+	figures                   // no histograms, no series and no large inputs
 )
 
 // Archive writes the run as a compressed archive, with as much detail as fits; most is the limit in bytes. Reports made
@@ -99,6 +99,14 @@ func (s *Store) addFiles(run *Run, keep detail, add func(name string, b []byte) 
 		if err != nil {
 			return err
 		}
+	}
+
+	most := maxInputBytes
+	if keep == figures {
+		most = 256 << 10
+	}
+	if err := s.addInputs(run.Manifest, most, add); err != nil {
+		return err
 	}
 
 	// Files of one kind compress better next to each other.

@@ -30,8 +30,8 @@ func attribute(c Cell, r *Result, env *Env, l Limits) (Bottleneck, string) {
 	if env != nil && len(r.Hosts) == 0 {
 		e.capacity = float64(env.Host.CPUs) * r.spanS()
 	}
-	// The generator comes first: if it cannot offer more, the result shows nothing about the limits of the target.
-	for _, shows := range []func() (Bottleneck, string){e.generator, e.link, e.probed, e.hosts, e.cpu, e.linger, e.roundTrip, e.replica, e.window} {
+	// After a quota, which stops both, the generator comes first: if it cannot offer more, the result shows nothing about the limits of the target.
+	for _, shows := range []func() (Bottleneck, string){e.quota, e.generator, e.link, e.probed, e.hosts, e.cpu, e.linger, e.roundTrip, e.replica, e.window} {
 		if b, why := shows(); b != "" {
 			return b, why
 		}
@@ -73,6 +73,13 @@ func (e *evidence) awaitsTarget() bool {
 	easy := e.Throughput.AckedPerS < easyPerS && e.Throughput.BodyBytesPerS < easyBytesPerS
 	loneSync := e.Load.Outstanding == 1 && e.cell.Flush == "sync"
 	return e.cell.Stores() && (easy || loneSync) && inFlight >= waitShare*float64(e.Load.Outstanding)
+}
+
+func (e *evidence) quota() (Bottleneck, string) {
+	if t := e.Resources.Throttled; t != nil && *t > largeShare {
+		return BottleneckQuota, fmt.Sprintf("a quota stopped the run in %s of its periods", FormatPercent(*t))
+	}
+	return "", ""
 }
 
 func (e *evidence) generator() (Bottleneck, string) {

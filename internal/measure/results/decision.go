@@ -23,6 +23,8 @@ type Decision struct {
 	High    float64 `json:"high"`
 	Rounds  int     `json:"rounds"`
 	Verdict string  `json:"verdict"` // of B: better, worse, tied, undecided, or between rivals "within 20 %"
+	// Medians is the ratio of the two medians that tables show. Ratio compares the sides round by round.
+	Medians float64 `json:"medians,omitempty"`
 	// Means takes the place of the ratio where a round has a figure of 0, as in a loss: "0 vs 1.20 k", B first.
 	Means string `json:"means,omitempty"`
 
@@ -51,6 +53,7 @@ func newDecision(a, b *CellSummary, m Metric, rule verdict.Rule, judge func(verd
 	if a.figures(m).hasZero() || b.figures(m).hasZero() {
 		d.Means = m.Format(b.mean(m)) + " vs " + m.Format(a.mean(m))
 	}
+	d.Medians = finite(b.Estimate(m).Median / a.Estimate(m).Median)
 	if m.Name == MetricLost && (a.mean(m) == 0) != (b.mean(m) == 0) {
 		d.judge = byLoss(judge, b.mean(m) > 0)
 	}
@@ -147,6 +150,7 @@ func (r *Run) DecideTool(a, b *CellSummary) Decision {
 	}
 	d := newDecision(a, b, m, verdict.Rule{}, judge)
 	d.Tool = tool.Tool
+	d.Medians = finite(b.Estimate(m).Median / Median(tool.Figures()))
 	return d
 }
 

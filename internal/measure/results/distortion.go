@@ -33,6 +33,7 @@ var distortions = []distortion{
 		gates: []string{nameForeignCPU},
 		large: func(r *Result, g Gate) bool { return r.TurnS > 0 && g.Amount > waitingShare },
 	},
+	{text: "A CPU quota stopped the run again and again, so figures are those of the quota", gates: []string{nameQuota}},
 	{
 		text:  "The machine was swapping, so figures are worse",
 		gates: []string{nameSwap},

@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"rmq/internal/measure/factor"
 )
 
 // Names of gates, as result.json has them.
@@ -22,6 +24,7 @@ const (
 	nameMeasured    = "measured time"
 	nameForeignCPU  = "foreign CPU"
 	nameStealTime   = "steal"
+	nameQuota       = "CPU quota"
 	nameForeignIO   = "foreign device I/O"
 	namePacing      = "pacing error"
 	nameGenerator   = "generator CPU"
@@ -42,6 +45,7 @@ const (
 	gatePacingMax   = time.Millisecond
 	gateGenCPU      = 0.70 // of the generator's cores
 	gateSteal       = 0.02 // of all cores
+	gateThrottled   = 0.01 // of the periods
 	gateForeign     = 0.05 // of all cores, or of the disk's writes
 	gateFreq        = 0.05
 	gateFreeDisk    = 0.15
@@ -195,6 +199,9 @@ func gatesOf(c Cell, r *Result, fsType string, cpus int, probe *Probe) []Gate {
 	}
 	l.fraction(nameStealTime, steal, gateSteal, "/proc/stat offers no steal time")
 	l.fraction(nameForeignCPU, foreign, gateForeign, "host CPU times not offered")
+	if res.Throttled != nil {
+		l.fraction(nameQuota, res.Throttled, gateThrottled, "")
+	}
 	if c.Stores() {
 		foreignWritesGate(&l, r, probe)
 	}
@@ -408,6 +415,9 @@ func leastFlushes(r *Result) float64 {
 func deviceBytesGate(l *gateList, c Cell, r *Result, fsType string) {
 	const name = nameDeviceBytes
 	res := r.Resources
+	if c.Extra["compression"] != "" && !factor.IsRMQ(c.Driver) {
+		return // the size of its log is not known
+	}
 	high := gateWriteAsync
 	if c.Flush == "sync" {
 		high = gateWriteSync

@@ -59,6 +59,8 @@ type Manifest struct {
 	Config map[string]string `json:"config,omitempty"`
 	// Inputs has the SHA-256 of the payloads and programs that the user has named.
 	Inputs map[string]string `json:"inputs,omitempty"`
+	// Kept has the names in [InputsDir] of the copies of payloads, workloads, traces and patches, by the names of the originals.
+	Kept map[string]string `json:"kept,omitempty"`
 	// NotControlled lists the influences on the numbers that the run did not keep constant.
 	NotControlled []string `json:"not_controlled,omitempty"`
 	Notes         []string `json:"notes,omitempty"`
@@ -78,8 +80,9 @@ func (m *Manifest) IsAbsent(c Cell) bool {
 
 // Absent is a cell that was requested but could not be measured on this machine.
 type Absent struct {
-	Cell Cell   `json:"cell"`
-	Why  string `json:"why"` // in one line, with what would help
+	Cell   Cell   `json:"cell"`
+	Why    string `json:"why"`              // in one line, with what would help
+	Failed bool   `json:"failed,omitempty"` // its servers did not start
 }
 
 // Env is the environment of a run: the machine, the toolchain, the system under test.

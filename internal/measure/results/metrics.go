@@ -72,14 +72,14 @@ var metrics = slices.Concat([]Metric{
 	cost("disk-flushes", "disk_flushes_per_msg", "disk flushes per message", "",
 		perMessage(func(u *Resources) float64 { return counter(u.DevFlushes) })),
 	cost("disk-bytes", "disk_bytes_per_msg", "disk bytes per message", "B", func(r *Result) float64 {
-		return counter(r.Resources.DevFinalBytes) / float64(r.Counts.Acked)
+		return counter(r.Resources.DevFinalBytes) / float64(cmp.Or(r.Resources.SpanAcked, r.Counts.Acked))
 	}),
 	cost("write-amp", "disk_bytes_per_log_byte", "disk bytes per log byte", "", func(r *Result) float64 { return counter(r.WriteAmplification()) }),
 	cost("lag", "lag_max_bytes", "highest replication lag", "B",
 		within(replication, func(r *Replication) float64 { return measuredIf(r.Samples > 0, float64(r.LagMaxBytes)) })),
-	cost("restart", "restart_s", "restart after kill -9", "s", phases(PhaseRestart)),
+	cost(MetricRestart, "restart_s", "restart after kill -9", "s", phases(PhaseRestart)),
 	cost("creation", "creation_s", "topic creation", "s", phases(PhasePrepare, PhaseFirstMessages)),
-})
+}, billMetrics())
 
 // Metrics returns the names of the metrics in which the cell gets verdicts, the deciding one first. Beside full speed each
 // cell has its latency at a load of its own, which compares with no other.
@@ -230,9 +230,14 @@ func percentile(of func(*Result) *Latency, p float64) picker {
 	return within(of, func(l *Latency) float64 { return measuredIf(l.N > 0 && SupportsPercentile(p, l.N), l.at(p)) })
 }
 
-// perMessage divides a counter of the measured phase by its acknowledged messages.
+// perMessage divides a counter by the messages that were acknowledged while it counted.
 func perMessage(of func(*Resources) float64) picker {
-	return func(r *Result) float64 { return r.OverMeasured(of(&r.Resources)) / float64(r.Counts.Acked) }
+	return func(r *Result) float64 {
+		if n := r.Resources.SpanAcked; n > 0 {
+			return of(&r.Resources) / float64(n)
+		}
+		return r.OverMeasured(of(&r.Resources)) / float64(r.Counts.Acked)
+	}
 }
 
 func targetCPU(u *Resources) float64 { return 1e6 * counter(cmp.Or(u.TargetCPUS, u.EngineCPUS)) }

@@ -84,6 +84,7 @@ type Result struct {
 	// Replication is nil where the log is on one node only.
 	Replication *Replication `json:"replication,omitempty"`
 	Resources   Resources    `json:"resources"`
+	Bill        *Bill        `json:"bill,omitempty"`  // nil if nothing is stored, or after a fault
 	Hosts       []HostUse    `json:"hosts,omitempty"` // empty where one machine did everything
 	Limits      Limits       `json:"limits"`
 	Gates       []Gate       `json:"gates"`
@@ -317,6 +318,7 @@ func (v *Verify) Said() string {
 // Resources are differences of counters over the measured phase unless noted otherwise.
 type Resources struct {
 	SpanS       float64  `json:"span_s,omitempty"`       // how long the differences cover
+	SpanAcked   int64    `json:"span_acked,omitempty"`   // messages acknowledged in that time; 0: not known
 	GenCPUS     *float64 `json:"gen_cpu_s,omitempty"`    // of generator threads
 	GenCores    float64  `json:"gen_cores,omitempty"`    // cores given to the generator
 	EngineCPUS  *float64 `json:"engine_cpu_s,omitempty"` // of the target: its processes, or this one less the generator
@@ -326,6 +328,8 @@ type Resources struct {
 	ForeignCPUS *float64 `json:"foreign_cpu_s,omitempty"`
 	StealS      *float64 `json:"steal_s,omitempty"`
 	RSSMaxBytes int64    `json:"rss_max_bytes,omitempty"`
+	// Throttled is the share of its periods in which a CPU quota stopped rmqbench and its servers; nil without a quota.
+	Throttled *float64 `json:"throttled_frac,omitempty"`
 
 	// These describe the processes of the target, when it does not run in this one.
 	TargetCPUS            *float64 `json:"target_cpu_s,omitempty"`
@@ -459,6 +463,7 @@ const (
 	BottleneckClientCPU Bottleneck = "client-cpu"
 	BottleneckEngineCPU Bottleneck = "engine-cpu" // in process: engine and generator share the cores
 	BottleneckBrokerCPU Bottleneck = "broker-cpu"
+	BottleneckQuota     Bottleneck = "cpu-quota"
 	BottleneckFlush     Bottleneck = "flush"
 	BottleneckDisk      Bottleneck = "disk-bandwidth"
 	BottleneckNetwork   Bottleneck = "network"

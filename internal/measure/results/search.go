@@ -70,6 +70,14 @@ func (r *Referee) Share() (float64, bool) {
 	return Median(r.OursPerS) / Median(r.ToolPerS), true
 }
 
+// Figures returns the throughputs of the tool: in the rounds if it took part in them, else in the search.
+func (r *Referee) Figures() []float64 {
+	if len(r.ByRound) > 0 {
+		return slices.Sorted(maps.Values(r.ByRound))
+	}
+	return r.ToolPerS
+}
+
 // Objection returns why the figure of rmqbench does not do the system justice, "" if it does. r may be nil.
 func (r *Referee) Objection() string {
 	share, ok := r.Share()

@@ -53,8 +53,9 @@ var titlePatterns = sync.OnceValue(func() (patterns [columns][exact]*regexp.Rege
 			vague: `(t|` + event + `?date|created|datum|日期)` + suffix + `|(elapsed|offset|unix)` + unit,
 		},
 		colSize: {
-			synonym: `(body|payload|value)?((size|length|len|größe|groesse|大小|长度)((in)?bytes?|b|字节)?|bytes|字节数?)`,
-			vague:   `storesize|serializedvaluesize|contentlength|(octet)?length(body|payload)|(n|num)bytes`,
+			withUnit: `(sent|request)(bytes|size)`, // beside them, JMeter's bytes are those of the response
+			synonym:  `(body|payload|value)?((size|length|len|größe|groesse|大小|长度)((in)?bytes?|b|字节)?|bytes|字节数?)`,
+			vague:    `storesize|serializedvaluesize|contentlength|(octet)?length(body|payload)|(n|num)bytes`,
 		},
 		colTopic: {synonym: `(topic|thema|主题)` + id},
 		colQueue: {synonym: `(queue|partition|warteschlange|队列|分区)` + id},
@@ -72,6 +73,8 @@ var titlePatterns = sync.OnceValue(func() (patterns [columns][exact]*regexp.Rege
 	return patterns
 })
 
+var dayTitle = regexp.MustCompile(`^(date|datum|日期)$`)
+
 // header locates the columns of a file.
 type header struct {
 	line      int
@@ -79,6 +82,7 @@ type header struct {
 	separator byte
 	width     int // the number of fields
 	columns   [columns]heading
+	day       heading // a column with the date, beside that with the time
 }
 
 // heading is the title that names a column best. Its zero value is a column that the file lacks.
@@ -123,6 +127,9 @@ func parseHeader(line []byte, separator byte) header {
 	for place, field := range fields[:h.width] {
 		title := string(field)
 		column, rank := columnOf(title)
+		if dayTitle.MatchString(lettersOf(title)) {
+			h.day = heading{title: title, place: place, rank: rank}
+		}
 		switch c := &h.columns[column]; {
 		case rank > c.rank:
 			*c = heading{title: strings.Join(strings.Fields(title), " "), place: place, rank: rank}
@@ -186,4 +193,16 @@ func lettersOf(title string) string {
 		}
 		return -1
 	}, strings.TrimSuffix(title, ".keyword"))
+}
+
+// Columns names the columns of the file that are read: `time "timeStamp", size "sentBytes"`.
+func (f *File) Columns() string {
+	var taken []string
+	for column, c := range f.layout.header.columns {
+		if c.rank != unrelated {
+			name, _, _ := strings.Cut(names[column], "_")
+			taken = append(taken, fmt.Sprintf("%s %.40q", name, c.title))
+		}
+	}
+	return strings.Join(taken, ", ")
 }

@@ -14,6 +14,7 @@ type table struct {
 	sheet  *sheet
 	header *header
 	fields [][]byte
+	moment []byte          // a date and a time from two columns
 	values [columns][]byte // of the current row; nil where the file lacks the column
 }
 
@@ -72,6 +73,13 @@ func (t *table) pickValues() error {
 			return badLine(t.sheet.line, "it has %d fields, and the header has %d: correct or remove it", len(t.fields), t.header.width)
 		}
 		t.values[column] = t.fields[c.place]
+	}
+	// A time of day has at most two digits before its colon.
+	day, clock := &t.header.day, t.values[colTime]
+	if colon := bytes.IndexByte(clock, ':'); day.rank != unrelated && day.place < len(t.fields) && 0 < colon && colon <= 2 &&
+		day.place != t.header.columns[colTime].place && len(t.fields[day.place]) > 0 {
+		t.moment = append(append(append(t.moment[:0], t.fields[day.place]...), ' '), clock...)
+		t.values[colTime] = t.moment
 	}
 	return nil
 }

@@ -80,7 +80,7 @@ func (s *session) open(ctx context.Context) error {
 }
 
 func (s *session) Abilities() harness.SessionAbilities {
-	return harness.SessionAbilities{Target: &s.target}
+	return harness.SessionAbilities{Target: &s.target, StoreDir: s.config.Dir}
 }
 
 // Config is empty, because a run keeps one as that of rmq. The target has the settings.

@@ -7,6 +7,7 @@ import (
 
 	"rmq/internal/base/host"
 	"rmq/internal/bench/harness"
+	"rmq/internal/measure/diskstats"
 )
 
 // keptDisk is the space that a plan reserves for the files of a frozen server, all nodes together.
@@ -66,7 +67,7 @@ func (d *Driver) shrink(s *Server) bool {
 	var size int64
 	// The size decides, however the wait has ended.
 	_ = s.again(context.Background(), shrinkPatience, func() error {
-		if size = diskUsage(s.Dir); size > want {
+		if size = diskstats.FilesIn(s.Dir).Bytes(); size > want {
 			return fmt.Errorf("%d bytes", size)
 		}
 		return nil

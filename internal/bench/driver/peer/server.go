@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -156,21 +155,6 @@ func ended(processes []*cluster.Process) error {
 		}
 	}
 	return nil
-}
-
-// diskUsage returns the space that the files below a directory take, without their holes.
-func diskUsage(dir string) (bytes int64) {
-	// Files come and go during the walk, so errors are ignored.
-	_ = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
-		if err != nil {
-			return nil //nolint:nilerr // it is gone
-		}
-		if info, err := e.Info(); err == nil {
-			bytes += host.Allocated(info)
-		}
-		return nil
-	})
-	return bytes
 }
 
 // watchCompilers finds the compiler threads, and sets their priority for the next load.

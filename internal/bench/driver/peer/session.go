@@ -47,11 +47,12 @@ func (s *session) Abilities() harness.SessionAbilities {
 		remote = harness.Remote{Driver: s.driver.Name(), Address: s.addr}
 	}
 	return harness.SessionAbilities{
-		Lanes:   s.lanes,
-		BySlot:  true,
-		Target:  new(s.describe()),
-		Consume: s.Consume,
-		Fault:   s.fault,
+		StoreDir: cmp.Or(s.server, &Server{}).Dir,
+		Lanes:    s.lanes,
+		BySlot:   true,
+		Target:   new(s.describe()),
+		Consume:  s.Consume,
+		Fault:    s.fault,
 
 		Neighbour: s.neighbour,
 		Remote:    remote,
@@ -186,7 +187,7 @@ func (s *session) Counters() harness.Counters {
 			if p.Name == ClientProcess {
 				own.AddProcess(p.PID())
 			} else {
-				c.AddProcess(p.PID())
+				c.AddNode(p.Name, p.PID())
 			}
 		}
 		c.CompileNanos = s.server.compilers.Nanos()

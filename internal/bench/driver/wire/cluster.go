@@ -164,7 +164,7 @@ func brokerConfig(ctx context.Context, client *remoting.Client, addr string) map
 // count adds the usage of the null server or of an external cluster to c. For brokers of ours see [Count].
 func (cl *loaded) count(c *harness.Counters) {
 	for _, pid := range cl.pids {
-		c.AddProcess(pid)
+		c.AddNode("process "+strconv.Itoa(pid), pid)
 	}
 	if s := cl.bucket.server; s != nil {
 		// The bucket represents other machines, so it is neither the broker's cost nor a disturbance.
@@ -217,7 +217,7 @@ func Count(c *cluster.Cluster, client *remoting.Client, to *harness.Counters, le
 		}
 		var own harness.Counters
 		own.AddProcess(n.PID())
-		to.AddProcess(n.PID())
+		to.AddNode(n.Addr, n.PID())
 
 		table, err := cluster.RuntimeInfo(ctx, client, n.Addr)
 		if err != nil {
@@ -241,7 +241,11 @@ func Count(c *cluster.Cluster, client *remoting.Client, to *harness.Counters, le
 			// Each node answers for its own part of the promise, so the violations add up.
 			to.EarlyAcks = new(*v + value(to.EarlyAcks))
 		}
+		if v := number("logReplayedBytes"); v != nil {
+			to.ReplayedBytes = new(*v + value(to.ReplayedBytes))
+		}
 		if n.Addr == leader {
+			to.LogEnd += value(number("commitLogMaxOffset"))
 			to.Bucket = bucketOf(table)
 			to.Flushes = number("logFlushTimes")
 			to.Writes = number("logWriteTimes")

@@ -251,6 +251,7 @@ type session struct {
 	stored    bool              // false for the null server
 	acked     atomic.Int64      // messages
 	bytes     atomic.Int64      // of log that they took
+	logEnd    atomic.Int64      // the highest Counters.LogEnd
 	senders   int               // made so far
 	clients   []*product.Client // of all workers; empty where the driver encodes requests itself
 	encoders  []*sender         // the senders that do
@@ -280,6 +281,9 @@ func (s *session) Abilities() harness.SessionAbilities {
 		Neighbour:         s.neighbour,
 		NeighbourReorders: s.driver.Clients,
 		Remote:            s.remote(),
+	}
+	if s.cluster.own != nil {
+		can.StoreDir = s.cell.Dir
 	}
 	if s.cluster.own != nil && s.driver.GRPC == nil && s.driver.turn(s.cell.Cell) > 0 {
 		can.Next = s.next
@@ -353,6 +357,11 @@ func (s *session) Counters() harness.Counters {
 		leader := s.lead.addr.Load().(string)
 		Count(s.cluster.own, s.client, &c, leader)
 		s.countMore(&c)
+		if x := s.cell.Cell.Extra; x[harness.FactorTopicKind] == harness.TopicsBatch || x[harness.FactorCompression] != "" {
+			// The size of a packed message cannot be estimated. A broker that has not responded keeps its last end.
+			s.logEnd.Store(max(s.logEnd.Load(), c.LogEnd))
+			c.LogBytes = s.logEnd.Load()
+		}
 	} else if s.cell.Cell.Mode().TakesOver {
 		c.Replicas = s.externalPairing()
 	}

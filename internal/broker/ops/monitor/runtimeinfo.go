@@ -147,6 +147,8 @@ func (svc *Service) aboutStore(t map[string]string) {
 	t["logWriteTimes"] = decimal(s.Writes)
 	t["logPreparedBytes"] = decimal(s.PreparedBytes)
 	t["logUnpreparedSegments"] = decimal(s.UnpreparedSegments)
+	recovery := svc.store.Recovery()
+	t["logReplayedBytes"] = decimal(max(recovery.End-recovery.Scanned, recovery.Replayed))
 	t["logStalls"] = decimal(s.Stalls)
 	t["logOrderViolations"] = decimal(s.OrderViolations) // acknowledged before it was as safe as promised; always 0
 

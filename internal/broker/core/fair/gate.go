@@ -76,9 +76,10 @@ type Gate struct {
 	batches int
 	virtual int64 // the start of the heavy batch that was admitted last
 	line    line
-	probing bool // a batch that had to wait for an empty store is alone in it
-	open    bool // patience has run out, and no batch has ended since
-	alone   bool // no batch waits for a sync or a replica, see SetGrouping
+	probing bool    // a batch that had to wait for an empty store is alone in it
+	open    bool    // patience has run out, and no batch has ended since
+	alone   bool    // no batch waits for a sync or a replica, see SetGrouping
+	lowRate *Sender // the last one that was modest; nil once it has turned to bulk
 	spare   []*waiter
 }
 
@@ -112,7 +113,9 @@ func (g *Gate) SetGrouping(on bool) {
 	g.alone = !on
 }
 
-func (g *Gate) shortTurns(now time.Duration) bool { return g.alone && g.window.isTight(now) }
+func (g *Gate) shortTurns(now time.Duration) bool {
+	return g.alone && g.lowRate != nil && g.window.isTight(now)
+}
 
 // Count adds to the sends and bytes that s has in the broker, admitted or not. They are negative when they end.
 func (g *Gate) Count(s *Sender, sends, bytes int64) {
@@ -156,8 +159,11 @@ func (g *Gate) try(s *Sender, bytes int64, now time.Duration) (Ticket, bool) {
 	small := bytes <= min(max(smallBytes/max(g.active.Load(), 1), minSmallBytes), maxLightBytes)
 	if t.Modest = s.modesty.add(bytes, inFlight, small, now); t.Modest {
 		g.window.tighten(now)
+		g.lowRate = s
+	} else if g.lowRate == s || !g.window.isTight(now) {
+		g.lowRate = nil // many bulk jobs begin slowly
 	}
-	if g.shortTurns(now) {
+	if !t.Modest && g.shortTurns(now) {
 		t.BatchBytes = shortBatchBytes
 	}
 	if t.Modest || small && inFlight <= maxLightBytes {

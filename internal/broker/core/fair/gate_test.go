@@ -300,3 +300,25 @@ func TestShortTurns(t *testing.T) {
 		require.False(t, m.gate.shortTurns(modelTime+time.Minute))
 	}
 }
+
+// Proves that a producer which begins slowly is not held to short turns by its own beginning.
+func TestShortTurnsEndWithTheirCause(t *testing.T) {
+	var g Gate
+	var s Sender
+	g.SetGrouping(false)
+	now := time.Second
+	send := func(bytes int64) Ticket {
+		now += time.Millisecond
+		ticket := g.Wait(&s, bytes, now, now)
+		g.Done(&ticket, true, now)
+		return ticket
+	}
+	for range modestBatches {
+		send(100)
+	}
+	require.True(t, g.shortTurns(now))
+	for range 8 {
+		require.Zero(t, send(256<<10).BatchBytes)
+	}
+	require.False(t, g.shortTurns(now))
+}

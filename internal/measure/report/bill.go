@@ -102,6 +102,6 @@ func (r *Renderer) sizingNote() string {
 	if r.keepFor == 0 {
 		return ""
 	}
-	return fmt.Sprintf("That disk keeps the mean rate of the load for %s hours, and is then %s full.",
+	return fmt.Sprintf("That disk keeps the mean rate of the load for %s h, and is then %s full.",
 		results.FormatSig3(r.keepFor.Hours()), results.FormatPercent(usableShare))
 }

@@ -55,8 +55,8 @@ func TestOneVerdictEverywhere(t *testing.T) {
 		} {
 			require.Regexp(t, want, written(t, write))
 		}
-		_, rest, _ := strings.Cut(pageOf(t, r), "<table")
-		require.Regexp(t, `class="mark .*`+want, rest, "the chart comes after the figures")
+		first, _, _ := strings.Cut(pageOf(t, r), "<table")
+		require.Regexp(t, `class="mark .*`+want, first, "the verdict comes before the figures")
 	}
 }
 

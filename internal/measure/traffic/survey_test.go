@@ -40,7 +40,7 @@ var exports = map[string]string{
 	"JMeter":         "timeStamp,bytes,sentBytes,topic,queue,producer\n1795802400000,64,1024,a,3,p\n1795802400000,64,7,b,0,q\n1795802401500,64,1000000,a,2,q\n",
 	"date and time": "date,time,size,topic,queue,producer\n2026-11-27,23:59:59.000,1024,a,3,p\n2026-11-27,23:59:59.000,7,b,0,q\n" +
 		"2026-11-28,00:00:00.500,1000000,a,2,q\n",
-	"synonyms too":   "Time,Size\n" + strings.Replace(sample, Header, Header+",timestamp,time,bytes,partition,TimeMs", 1),
+	"synonyms too": "Time,Size\n" + strings.Replace(sample, Header, Header+",timestamp,time,bytes,partition,TimeMs", 1),
 }
 
 // An export has the same messages as its numbered and sorted form.

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"rmq/internal/base/vfs"
@@ -194,24 +193,6 @@ func (m *metadata) addTopics(ctx context.Context, t *tool, addr string, special 
 	return nil
 }
 
-// systemGroups are those that every broker has (org.apache.rocketmq.common.MixAll).
-var systemGroups = []string{
-	"DEFAULT_CONSUMER",
-	"TOOLS_CONSUMER",
-	"SCHEDULE_CONSUMER",
-	"FILTERSRV_CONSUMER",
-	"__MONITOR_CONSUMER",
-	"SELF_TEST_C_GROUP",
-	"CID_ONS-HTTP-PROXY",
-	"CID_ONSAPI_PERMISSION",
-	"CID_ONSAPI_OWNER",
-	"CID_ONSAPI_PULL",
-}
-
-func isSystemGroup(group string) bool {
-	return slices.Contains(systemGroups, group) || strings.HasPrefix(group, "CID_RMQ_SYS_")
-}
-
 // addGroups adds the consumer groups that users have made at a broker. Their retry queues add up likewise.
 func (m *metadata) addGroups(ctx context.Context, t *tool, addr string) error {
 	all, err := t.admin.Groups(ctx, addr)
@@ -222,7 +203,7 @@ func (m *metadata) addGroups(ctx context.Context, t *tool, addr string) error {
 		m.Groups = map[string]*protocol.SubscriptionGroupConfig{}
 	}
 	for name, c := range all.SubscriptionGroupTable {
-		if isSystemGroup(name) {
+		if overview.IsSystemGroup(name) {
 			continue
 		}
 		if have := m.Groups[name]; have != nil {

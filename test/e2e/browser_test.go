@@ -114,9 +114,6 @@ func (b *browser) read(from *os.File) {
 			b.faults = append(b.faults, string(m.Params.ExceptionDetails))
 		}
 		b.mu.Unlock()
-		if m.Method == "Page.javascriptDialogOpening" {
-			b.send(b.session, "Page.handleJavaScriptDialog", map[string]any{"accept": true})
-		}
 	}
 }
 
@@ -239,6 +236,13 @@ func (b *browser) press(do string, fields map[string]string) string {
 			button.click();
 		}`, do, values))
 	})
+	return b.text()
+}
+
+// confirm answers the question of the page with yes, and gives what the next page says.
+func (b *browser) confirm() string {
+	b.t.Helper()
+	b.loaded(func() { b.eval("document.querySelector('button[name=sure]').click()") })
 	return b.text()
 }
 

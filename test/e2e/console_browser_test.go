@@ -89,7 +89,9 @@ func TestConsoleInBrowser(t *testing.T) {
 	require.Len(t, v.links("/messages?topic=Made"), 1)
 
 	b.open(v.url + "/group?name=Bank")
-	require.Contains(t, b.press("reset", map[string]string{"to": "begin"}), "to the first message")
+	require.Contains(t, b.press("reset", map[string]string{"to": "begin"}), "It skips 0 messages, and gets 20 again.")
+	b.looks("question")
+	require.Contains(t, b.confirm(), "was moved in 4 queues of topic Orders, to the first message")
 	stats, err := a.ConsumeStats(t.Context(), "Bank", "Orders")
 	require.NoError(t, err)
 	for q, o := range stats.OffsetTable {
@@ -97,7 +99,8 @@ func TestConsoleInBrowser(t *testing.T) {
 	}
 
 	b.open(v.url + message)
-	require.Contains(t, b.press("again", nil), "a copy is stored as ") // after a question
+	require.Contains(t, b.press("again", nil), "Send a copy to all")
+	require.Contains(t, b.confirm(), "a copy is stored as ")
 	require.Len(t, v.links("/messages?topic=Orders"), 21)
 
 	letter, err := url.Parse(v.links("/dead?group=Bank")[0])
@@ -155,7 +158,8 @@ func TestConsoleTeamsInBrowser(t *testing.T) {
 	b.open(v.url + "/trace?find=k")
 	b.looks("team-trace")
 	b.open(v.url + "/topic?name=blue-orders")
-	require.Contains(t, b.press("change", map[string]string{"reserve.time": "5"}), "is changed: reserve.time=5\n")
+	require.Contains(t, b.press("change", map[string]string{"reserve.time": "5"}), "of them are older than 5 h")
+	require.Contains(t, b.confirm(), "is changed: Retention in hours: 5\n")
 	b.open(v.url + "/group?name=blue-billing")
 	require.Contains(t, b.press("change", map[string]string{"consumeEnable": "false"}), "consuming is switched off")
 	b.eval("document.querySelector('details').open = true")

@@ -103,7 +103,7 @@ func TestConsolePopAndLite(t *testing.T) {
 
 	require.Regexp(t, `(?s)Lag4Age of the lag\d+ sIn flight2Retrying1.*KindPOP, CLUSTERING.*\|worker-1\|.*\|gRPC\|`, v.page("/group?name=Workers"))
 	require.Contains(t, v.page("/message?topic=Jobs&at=broker-a/0/1"), "|Workers|not consumed yet|")
-	require.Contains(t, v.page("/message?topic=Jobs&at=broker-a/0/3"), "|Workers|consumed|")
+	require.Contains(t, v.page("/message?topic=Jobs&at=broker-a/0/3"), "|Workers|consumed or skipped|")
 	require.Contains(t, v.page("/client?group=Workers&id=worker-1"), "ProtocolgRPC")
 	require.Regexp(t, `no producer group, sends to Jobs\|Producer\|sender-1\|.*\|gRPC\|`, v.page("/clients"))
 

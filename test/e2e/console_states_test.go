@@ -37,8 +37,8 @@ func TestConsoleCausesOfLag(t *testing.T) {
 
 	require.Contains(t, set(topic, "perm", "2", "reserve.time", "5", "quota.send.messages", "9"), "Retention5 h")
 	require.Contains(t, blue.page(group), "topic blue-orders is not readable")
-	require.Contains(t, set(topic, "reserve.time", "soon"), "not a number of hours")
-	require.Contains(t, set(topic, "quota.send.bytes", "1,000"), "without commas")
+	require.Contains(t, set(topic, "reserve.time", "soon"), "give a whole number from 1, or leave it empty")
+	require.Contains(t, set(topic, "quota.send.bytes", "1,000"), "or a size such as 10MiB")
 	set(topic, "perm", "6", "reserve.time", "", "quota.send.bytes", "")
 	cfg, err := c.root.Topic(t.Context(), c.addr, "blue-orders")
 	require.NoError(t, err)

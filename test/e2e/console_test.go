@@ -181,7 +181,7 @@ func TestConsoleTopics(t *testing.T) {
 	v := c.visit()
 	require.Contains(t, v.press("/topics", "make", "topic", "Orders", "queues", "3", "cluster", "DefaultCluster"), "topic Orders has 3 queues at each of 2 brokers")
 	require.Contains(t, v.press("/topics", "make", "topic", "Orders", "queues", "3", "cluster", "DefaultCluster"), "topic Orders is there already")
-	require.Contains(t, v.press("/topics", "make", "topic", "<b>", "queues", "3", "cluster", "DefaultCluster"), "illegal characters")
+	require.Contains(t, v.press("/topics", "make", "topic", "<b>", "queues", "3", "cluster", "DefaultCluster"), "is no name of a topic")
 	require.Contains(t, v.press("/topics", "make", "topic", "X", "queues", "0"), "1 to 65,536 queues")
 	require.Contains(t, v.page("/topic?name=Orders"), "Message typeMIXED")
 	require.Contains(t, v.press("/topic?name=Orders", "type", "topic", "Orders", "type", "FIFO"), "topic Orders takes messages of type FIFO")
@@ -190,7 +190,7 @@ func TestConsoleTopics(t *testing.T) {
 	require.Contains(t, v.press("/topics", "make", "topic", "Later", "queues", "1", "cluster", "DefaultCluster", "type", "DELAY"), "topic Later has 1 queues")
 	require.Contains(t, v.page("/topic?name=Later"), "Message typeDELAY")
 	require.Contains(t, v.press("/topic?name=Orders", "send", "topic", "Orders", "body", "hello", "keys", "a b"), " is stored: ")
-	require.Contains(t, v.press("/topic?name=Orders", "send", "topic", "Orders", "body", ""), "message body is empty")
+	require.Contains(t, v.press("/topic?name=Orders", "send", "topic", "Orders", "body", ""), "give the message a body")
 	labtest.Eventually(t, patience, "count", func() bool {
 		return strings.Contains(v.page("/topics"), "\n|Orders|0|1|") || strings.Contains(v.page("/topics"), "|1|20")
 	})
@@ -266,7 +266,7 @@ func TestConsoleMessages(t *testing.T) {
 	var page string
 	labtest.Eventually(t, patience, "the offsets of Shop are committed", func() bool {
 		page = v.page(newest[0])
-		return strings.Contains(page, "|Shop|consumed|")
+		return strings.Contains(page, "|Shop|consumed or skipped|")
 	})
 	order := regexp.MustCompile(`order (\d+) <script>document.title='run'</script>`).FindStringSubmatch(page)
 	require.NotNil(t, order, page)
@@ -319,22 +319,49 @@ func TestConsoleMessagesByPage(t *testing.T) {
 	require.NoError(t, err)
 	c.queued("Many", 230)
 	require.Len(t, v.links("/messages?topic=Many"), 50)
-	next := regexp.MustCompile(`rel="next" href="([^"]+)"`)
-	seen := map[string]bool{}
-	pages := 0
-	for path := "/messages?topic=Many&from=2001-01-01T00:00"; path != ""; pages++ {
+	for _, first := range []string{"/messages?topic=Many&from=2001-01-01T00:00", "/messages?topic=Many"} {
+		seen, pages := v.follow(first)
+		require.Len(t, seen, 230, first)
+		require.Equal(t, 5, pages, first)
+	}
+	require.Contains(t, v.page("/messages?topic=Many&from=2001-01-01T00:00"), "The oldest ones first.")
+
+	// 60 of one millisecond, then 60 more.
+	for _, m := range batch {
+		m.Keys = []string{"k"}
+	}
+	_, err = c.Producer().SendBatch(t.Context(), batch[:60])
+	require.NoError(t, err)
+	p := c.Producer()
+	for range 60 {
+		_, err = p.Send(t.Context(), &client.Message{Topic: "Many", Body: []byte("keyed"), Keys: []string{"k"}})
+		require.NoError(t, err)
+	}
+	labtest.Eventually(t, patience, "all with the key", func() bool {
+		seen, pages := v.follow("/messages?topic=Many&key=k")
+		return len(seen) == 120 && pages == 3
+	})
+}
+
+var nextPage = regexp.MustCompile(`rel="next" href="([^"]+)"`)
+
+// follow returns the messages of a list and of the pages after it, and fails if one comes twice.
+func (v *visitor) follow(path string) (seen map[string]bool, pages int) {
+	v.t.Helper()
+	seen = map[string]bool{}
+	list, _, _ := strings.Cut(path, "?")
+	for ; path != ""; pages++ {
 		for _, l := range v.links(path) {
-			require.False(t, seen[l], "%s is listed twice", l)
+			require.False(v.t, seen[l], "%s is listed twice", l)
 			seen[l] = true
 		}
 		_, page := v.read(v.http.Get(v.url + path))
 		path = ""
-		if m := next.FindStringSubmatch(page); m != nil {
-			path = html.UnescapeString(m[1])
+		if m := nextPage.FindStringSubmatch(page); m != nil {
+			path = list + html.UnescapeString(m[1])
 		}
 	}
-	require.Len(t, seen, 230)
-	require.Equal(t, 5, pages)
+	return seen, pages
 }
 
 // Proves that dead letters are listed by group, come to their group alone when they are sent again, chosen or all, are marked then and
@@ -409,7 +436,7 @@ func TestConsoleConfig(t *testing.T) {
 
 	require.Contains(t, v.press("/config", "set", "node", addr, "key", "autoCreateTopicEnable", "value", "false"), addr+" took autoCreateTopicEnable=false, and says: changed until the broker stops")
 	require.Regexp(t, `\|autoCreateTopicEnable\|false\|request of 127.0.0.1:\d+\|`, v.page("/config"))
-	require.Contains(t, v.press("/config", "set", "node", addr, "key", "listenPort", "value", "1"), "listenPort is 1")
+	require.Contains(t, v.press("/config", "set", "node", addr, "key", "listenPort", "value", "1"), "listenPort needs a restart")
 	require.Contains(t, v.press("/config", "set", "node", "127.0.0.1:1", "key", "a", "value", "1"), "neither a broker nor")
 	require.Contains(t, v.press("/config", "set", "node", c.NameServer, "key", "orderMessageEnable", "value", "true"), "holds at all name servers")
 }

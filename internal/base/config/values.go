@@ -455,7 +455,13 @@ func (v *values) appendAll(dst []byte, importantOnly, origins, forPeople bool) [
 	return dst
 }
 
+// LiveMark is the comment above the origin of a key that may be changed at run time, in the text for programs.
+const LiveMark = "live"
+
 func (v *values) append(dst []byte, e *key, origin, forPeople bool) []byte {
+	if origin && e.live && !forPeople {
+		dst = append(dst, "# "+LiveMark+"\n"...)
+	}
 	if origin {
 		dst = append(dst, "# "...)
 		dst = appendEscaped(dst, string(v.origin(e.name)), "", forPeople)

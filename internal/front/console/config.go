@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -27,7 +28,22 @@ type configView struct {
 	Node    string // the address that is shown
 	Servers []string
 	Brokers []overview.Node
-	Keys    []config.Setting // keys that were set come before defaults
+	Keys    []configRow // keys that were set come before defaults
+}
+
+type configRow struct {
+	config.Setting
+	Live bool
+}
+
+// Target names the nodes that the form changes.
+func (v *configView) Target() error {
+	for _, n := range v.Brokers {
+		if n.Addr == v.Node {
+			return say("broker %s at %s", n.Name, n.Addr)
+		}
+	}
+	return say("all name servers")
 }
 
 func viewConfig(ctx context.Context, v *visit) (any, error) {
@@ -47,30 +63,34 @@ func viewConfig(ctx context.Context, v *visit) (any, error) {
 		}
 	}
 
-	code := codec.RequestGetBrokerConfig
-	switch {
-	case slices.Contains(d.Servers, d.Node):
-		code = codec.RequestGetNameServerConfig
-	case !d.has(d.Node):
+	if !slices.Contains(d.Servers, d.Node) && !d.has(d.Node) {
 		// The address comes from the browser. The console must not connect to anything outside the cluster.
 		return d, say("%s is neither a broker nor a name server of this cluster", d.Node)
 	}
 
-	header := &codec.ConfigHeader{Origins: true}
-	resp, err := codec.Invoke(ctx, v, d.Node, code, header, nil)
-	if err == nil {
-		err = resp.Err()
-	}
-	if err == nil {
-		d.Keys, err = settingsOf(resp.Body)
-	}
-
+	d.Keys, err = keysOf(ctx, v, d.Node)
 	find := strings.ToLower(d.Find)
-	d.Keys = slices.DeleteFunc(d.Keys, func(s config.Setting) bool {
+	d.Keys = slices.DeleteFunc(d.Keys, func(s configRow) bool {
 		line := strings.ToLower(s.Key + "=" + s.Value)
 		return !strings.Contains(line, find)
 	})
 	return d, err
+}
+
+// keysOf reads the configuration of a node of the cluster.
+func keysOf(ctx context.Context, v *visit, node string) ([]configRow, error) {
+	code := codec.RequestGetBrokerConfig
+	if slices.Contains(v.NameServers(), node) {
+		code = codec.RequestGetNameServerConfig
+	}
+	resp, err := codec.Invoke(ctx, v, node, code, &codec.ConfigHeader{Origins: true}, nil)
+	if err == nil {
+		err = resp.Err()
+	}
+	if err != nil {
+		return nil, err
+	}
+	return settingsOf(resp.Body)
 }
 
 // has reports whether addr is the address of a broker of the cluster.
@@ -80,32 +100,36 @@ func (v *configView) has(addr string) bool {
 	})
 }
 
-// settingsOf parses a property file in which a comment before each key gives its origin. Apache's brokers write no
-// such comments.
-func settingsOf(text []byte) ([]config.Setting, error) {
-	var all []config.Setting
+// settingsOf parses a property file in which comments before each key give its origin, and mark it as live. Apache's
+// brokers write no such comments.
+func settingsOf(text []byte) ([]configRow, error) {
+	var all []configRow
 	var from config.Origin
+	live := false
 	for line := range bytes.Lines(text) {
-		if origin, ok := bytes.CutPrefix(line, []byte("# ")); ok {
-			from = config.Origin(bytes.TrimSpace(origin))
+		if comment, ok := bytes.CutPrefix(line, []byte("# ")); ok {
+			from = config.Origin(bytes.TrimSpace(comment))
+			live = live || from == config.LiveMark
 			continue
 		}
-		s, err := config.TextSettings(from, line)
+		settings, err := config.TextSettings(from, line)
 		if err != nil {
 			return all, err
 		}
-		all = append(all, s...)
-		from = ""
+		for _, s := range settings {
+			all = append(all, configRow{s, live})
+		}
+		from, live = "", false
 	}
 
 	// Keys that were set come first.
-	rank := func(s config.Setting) int {
+	rank := func(s configRow) int {
 		if s.From == config.Default {
 			return 1
 		}
 		return 0
 	}
-	slices.SortFunc(all, func(x, y config.Setting) int {
+	slices.SortFunc(all, func(x, y configRow) int {
 		return cmp.Or(
 			cmp.Compare(rank(x), rank(y)),
 			cmp.Compare(x.Key, y.Key),
@@ -126,7 +150,7 @@ func setConfig(ctx context.Context, v *visit) (*text, error) {
 	change := map[string]string{key: value}
 	if slices.Contains(v.NameServers(), node) {
 		if err := v.UpdateNameServerConfig(ctx, change); err != nil {
-			return nil, err
+			return nil, whyRejected(ctx, v, node, key, err)
 		}
 		return say("%s=%s holds at all name servers", key, value), nil
 	}
@@ -142,10 +166,26 @@ func setConfig(ctx context.Context, v *visit) (*text, error) {
 	}
 	remark, err := v.ChangeBrokerConfig(ctx, node, change)
 	if err != nil {
-		return nil, err
+		return nil, whyRejected(ctx, v, node, key, err)
 	}
 	if remark != "" {
 		return say("%s took %s=%s, and says: %s", node, key, value, remark), nil
 	}
 	return say("%s=%s holds at %s", key, value, node), nil
+}
+
+// whyRejected explains in the language of the page why a node has not changed a key. Nodes give their reasons in English.
+func whyRejected(ctx context.Context, v *visit, node, key string, rejection error) error {
+	keys, err := keysOf(ctx, v, node)
+	marked := slices.ContainsFunc(keys, func(r configRow) bool { return r.Live })
+	if err != nil || !marked || statusOf(rejection) == http.StatusForbidden {
+		return rejection
+	}
+	switch at := slices.IndexFunc(keys, func(r configRow) bool { return r.Key == key }); {
+	case at < 0:
+		return say("%s has no key %q: choose one of the list", node, key)
+	case !keys[at].Live:
+		return say("%s needs a restart: change it in the configuration file of %s", key, node)
+	}
+	return say("the value of %s is not changed: %s", key, rejection)
 }

@@ -36,13 +36,14 @@ type Options struct {
 
 // Console serves the pages. Safe for concurrent use.
 type Console struct {
-	o        Options
-	key      []byte // of the tokens in forms
-	mux      *http.ServeMux
-	notes    notes
-	sessions sessions
-	throttle func() *throttle // made for the first login
-	closed   atomic.Bool
+	o         Options
+	key       []byte // of the tokens in forms
+	mux       *http.ServeMux
+	notes     notes
+	submitted submitted
+	sessions  sessions
+	throttle  func() *throttle // made for the first login
+	closed    atomic.Bool
 
 	// The last findings about the cluster, for the time in which it does not respond.
 	lastBrokers atomic.Pointer[[]overview.Node]
@@ -60,12 +61,13 @@ func New(o Options) (*Console, error) {
 	}
 
 	c := &Console{
-		o:        o,
-		key:      []byte(rand.Text()),
-		mux:      http.NewServeMux(),
-		notes:    notes{texts: map[string]note{}},
-		sessions: sessions{byID: map[string]session{}},
-		throttle: sync.OnceValue(newThrottle),
+		o:         o,
+		key:       []byte(rand.Text()),
+		mux:       http.NewServeMux(),
+		notes:     notes{texts: map[string]note{}},
+		submitted: submitted{results: map[formHash]func() note{}},
+		sessions:  sessions{byID: map[string]session{}},
+		throttle:  sync.OnceValue(newThrottle),
 	}
 	if o.Broker != "" {
 		c.lastBrokers.Store(&[]overview.Node{{Addr: o.Broker}})
@@ -89,6 +91,10 @@ func New(o Options) (*Console, error) {
 			c.act(w, r, a, p)
 		}))
 	}
+	// An empty page, from which console.js finds out whether the server responds, and takes the current token.
+	c.mux.Handle("GET /alive", c.admitted(func(w http.ResponseWriter, r *http.Request, a *access) {
+		c.render(w, r, http.StatusOK, "", &shown{Title: "Cluster", Login: a})
+	}))
 	c.mux.Handle("GET /dead/export", c.admitted(c.exportDead))
 	c.mux.HandleFunc("GET /login", func(w http.ResponseWriter, r *http.Request) {
 		c.refuse(w, r, nil, c.askForLogin(r))

@@ -37,8 +37,7 @@ type deadView struct {
 	Topic       string
 	From, Until string // range of the times at which the letters were given up, as typed in the form
 	Choose      bool
-	Messages    []messageRow
-	More        bool // there are more of them than the page shows
+	listing
 }
 
 func viewDead(ctx context.Context, v *visit) (any, error) {
@@ -72,29 +71,17 @@ func viewLetters(ctx context.Context, v *visit, group string) (any, error) {
 		From:   v.form.Get("from"),
 		Until:  v.form.Get("until"),
 	}
-	from, until, err := v.between()
+	s, err := v.selection()
 	if err != nil {
 		return d, err
 	}
-
-	rowOf := func(ctx context.Context, m *client.MessageExt) messageRow {
-		row := newMessageRow(ctx, m)
+	d.listing, err = browse(ctx, v, d.Topic, s, func(m *client.MessageExt) messageRow {
+		row := newMessageRow(m)
 		// The lookup needs an index. Without one, the row just has no mark.
 		row.Resent, _ = v.Resent(ctx, group, m)
 		return row
-	}
-	d.Messages, err = browse(ctx, v.Admin, d.Topic, from, until, cursor{}, rowOf)
-	d.More = len(d.Messages) == maxRows
+	})
 	return d, err
-}
-
-// between reads the fields from and until of a form.
-func (v *visit) between() (from, until time.Time, err error) {
-	from, err = v.parseTime(v.form.Get("from"))
-	if err == nil {
-		until, err = v.parseTime(v.form.Get("until"))
-	}
-	return from, until, err
 }
 
 // resending sends dead letters to their group again, each only once unless repeat is set. Its send method is safe for
@@ -178,6 +165,13 @@ func resendChosen(ctx context.Context, v *visit) (*text, error) {
 // resendAll sends the letters that were given up between two times, or all of them.
 func resendAll(ctx context.Context, v *visit) (*text, error) {
 	r := newResending(v)
+	ask := say("Send all dead letters to the consumer group again?")
+	if v.form.Get("from") != "" || v.form.Get("until") != "" {
+		ask = say("Send all dead letters of this time to the consumer group again?")
+	}
+	if err := v.confirm(ask); err != nil {
+		return nil, err
+	}
 	hidden, err := eachLetter(ctx, v, func(letters []*client.MessageExt) error {
 		return overview.Each(ctx, len(letters), func(ctx context.Context, i int) error {
 			return r.send(ctx, letters[i])

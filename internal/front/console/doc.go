@@ -6,13 +6,15 @@
 // them.
 //
 //	console.go            options, and the routing of requests
-//	page.go               pages, their actions, and rendering
+//	page.go               pages and their rendering
+//	forms.go              what all forms share: confirmation, sending once, keeping the input, notes
 //	reader.go, texts.go   languages, time zones, errors; every sentence in English and Chinese
 //	guard.go              who is admitted; with passwords.go, sessions.go and throttle.go
 //	access.go             the connections of one HTTP request
 //	permits.go            the rights of a user, from each broker
 //	relay.go              who signs a request to the cluster, and what a user sees of the response
 //	show.go               formats of numbers, and paging of lists
+//	browse.go             reading messages by time or key, a page at a time
 //	charts.go             the brokers' history of the last hours, as SVG
 //	health.go             the conditions of all nodes
 //	causes.go, states.go  why a consumer group lags; where a message is in its life

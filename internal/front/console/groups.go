@@ -219,6 +219,13 @@ func viewGroup(ctx context.Context, v *visit) (any, error) {
 		}
 		return nil
 	})
+	// No broker has offsets or a retry topic of a group that is new, or that does not exist.
+	if errors.Is(err, client.ErrNoRoute) && len(d.Members)+len(d.Queues) == 0 {
+		if d.Settings == nil {
+			return nil, absent{say("there is no consumer group %s", d.Name)}
+		}
+		err = nil
+	}
 	if len(d.Members) > 0 {
 		d.Type = overview.TypeOf(cc, d.Lag)
 	}
@@ -250,9 +257,43 @@ func resetOffsets(ctx context.Context, v *visit) (*text, error) {
 		return nil, say("nothing is moved: choose where to")
 	}
 
+	ask := say("Move consumer group %s in topic %s to %s? How many messages it skips is not known.", group, topic, where)
+	if skipped, repeated, err := distance(ctx, v, group, topic, to); err == nil {
+		ask = say("Move consumer group %s in topic %s to %s? It skips %s messages, and gets %s again.", group, topic, where, skipped, repeated)
+	}
+	if err := v.confirm(ask); err != nil {
+		return nil, err
+	}
+
 	moved, err := v.ResetOffsets(ctx, topic, group, to, true)
 	if err != nil {
 		return nil, say("%s queues were moved, then: %s", len(moved), err)
 	}
 	return say("consumer group %s was moved in %s queues of topic %s, to %s", group, len(moved), topic, where), nil
+}
+
+// distance counts the messages that a group would skip, and those that it would get again, if it were moved to a time.
+// The zero time means the end.
+func distance(ctx context.Context, v *visit, group, topic string, to time.Time) (skipped, repeated int64, err error) {
+	if _, err := v.Queues(ctx, topic); err != nil { // loads the route
+		return 0, 0, err
+	}
+	stats, err := v.ConsumeStats(ctx, group, topic)
+	if err != nil {
+		return 0, 0, err
+	}
+	for q, o := range stats.OffsetTable {
+		if q.Topic != topic {
+			continue
+		}
+		target := o.BrokerOffset
+		if !to.IsZero() {
+			if target, err = v.Client().OffsetAt(ctx, q, to); err != nil {
+				return 0, 0, err
+			}
+		}
+		skipped += max(target-o.ConsumerOffset, 0)
+		repeated += max(o.ConsumerOffset-target, 0)
+	}
+	return skipped, repeated, nil
 }

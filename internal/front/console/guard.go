@@ -23,7 +23,7 @@ type refusal struct {
 // wrongToken refuses a form that lacks the token of this process.
 var wrongToken = &refusal{
 	http.StatusForbidden,
-	say("this page is older than the process that serves it, or the request came from elsewhere: nothing was changed. Load the page again"),
+	say("this page is older than the process that serves it, or the request came from elsewhere: nothing was changed. Open the page again from the menu"),
 }
 
 var (
@@ -40,11 +40,17 @@ func (c *Console) admitted(serve func(http.ResponseWriter, *http.Request, *acces
 			defer a.close(r.Context())
 			no = c.checkForm(r, a.login)
 		}
-		if no != nil {
+		// Only a form of our own pages is shown again: another site must not fill one in.
+		own := no == wrongToken && r.Header.Get("Sec-Fetch-Site") == "same-origin"
+		switch p := pageAt(r.URL.Path); {
+		case own && p != nil:
+			why := say("nothing was changed, because the server has restarted or the login has changed: send the form again")
+			c.showWith(w, r, a, p, note{Text: why, Bad: true})
+		case no != nil:
 			c.refuse(w, r, a, no)
-			return
+		default:
+			serve(w, r, a)
 		}
-		serve(w, r, a)
 	}
 }
 
@@ -258,7 +264,7 @@ func (c *Console) checkForm(r *http.Request, who login) *refusal {
 		return nil
 	case http.MethodPost:
 		no := readForm(r, maxForm)
-		if no == nil && !hmac.Equal([]byte(r.PostForm.Get("token")), []byte(c.token(who))) {
+		if no == nil && !hmac.Equal([]byte(r.PostForm.Get(fieldToken)), []byte(c.token(who))) {
 			return wrongToken
 		}
 		return no

@@ -224,7 +224,7 @@ func rowsAt(ctx context.Context, v *visit, q client.MessageQueue, offsets []int6
 		if err != nil {
 			return rows, err
 		}
-		row := newMessageRow(ctx, m)
+		row := newMessageRow(m)
 		row.LiteTopic = "" // it is the subject of the page
 		rows = append(rows, row)
 	}

@@ -16,7 +16,6 @@ import (
 	"rmq/client"
 	"rmq/internal/front/overview"
 	"rmq/internal/wire/acl"
-	"rmq/internal/wire/withheld"
 	"rmq/message"
 )
 
@@ -40,18 +39,9 @@ var messagePage = &page{
 type messagesView struct {
 	Topic, ID, Key, From, Until string // the fields of the form
 
-	Found    bool // a search was made
-	Newest   bool // the list shows the newest messages
-	Choose   bool // the list has checkboxes; never set on this page
-	Messages []messageRow
-	Later    string // "from" of the next page
-	After    cursor // where the next page starts within that millisecond
-}
-
-// cursor names the last row of a page. Its time alone cannot, since one millisecond may hold several pages.
-type cursor struct {
-	Queue  string // as in [messageRow]; empty on the first page
-	Offset int64
+	listing
+	Found  bool // a search was made
+	Choose bool // the list has checkboxes; never set on this page
 }
 
 func queueLabel(q client.MessageQueue) string {
@@ -81,8 +71,8 @@ const (
 	startRunes = 80 // characters of a body in a list
 )
 
-// newMessageRow copies the data for a list out of m. It takes a context only to fit the parameter row of [browse].
-func newMessageRow(_ context.Context, m *client.MessageExt) messageRow {
+// newMessageRow copies the data for a list out of m.
+func newMessageRow(m *client.MessageExt) messageRow {
 	start := ""
 	if utf8.Valid(m.Body) {
 		n := min(len(m.Body), startRunes*utf8.UTFMax)
@@ -151,63 +141,49 @@ func viewMessages(ctx context.Context, v *visit) (any, error) {
 		From:  field("from"),
 		Until: field("until"),
 	}
-	from, err := v.parseTime(d.From)
-	until, untilErr := v.parseTime(d.Until)
-	if err := errors.Join(err, untilErr); err != nil {
+	s, err := v.selection()
+	if err != nil {
 		return d, err
 	}
 
 	d.Found = d.Topic != "" || d.ID != ""
-	var found []*client.MessageExt
 	switch {
 	case d.ID != "":
 		var m *client.MessageExt
-		if m, err = v.Message(ctx, d.Topic, d.ID); err == nil {
+		m, err = v.Message(ctx, d.Topic, d.ID)
+		_, notOffsetID := message.ParseID(d.ID)
+		switch {
+		case err == nil:
 			// An offset id finds a message without its topic, so fill that in.
 			d.Topic = ownTopic(m)
-			found = append(found, m)
+			d.Messages = append(d.Messages, foundRow(ctx, v, m))
+		case d.Topic == "" && (notOffsetID != nil || errors.Is(err, client.ErrNotFound)):
+			return d, say("give the topic too: the id that a producer gets is found only in its topic")
+		case errors.Is(err, client.ErrNotFound):
+			err = nil
 		}
 	case d.Topic == "" && d.Key != "":
 		return d, say("give the topic too: keys belong to one")
 	case d.Topic == "":
 		return d, nil
 	case d.Key != "":
-		if from.IsZero() {
-			from = time.UnixMilli(0)
-		}
-		found, err = v.MessagesByKey(ctx, d.Topic, d.Key, maxRows, from, until)
+		d.listing, err = browseKey(ctx, v, d.Topic, d.Key, s)
 	default:
-		d.Newest = from.IsZero()
-		var after cursor
-		if offset, err := strconv.ParseInt(field("offset"), 10, 64); err == nil && !d.Newest {
-			after = cursor{Queue: field("queue"), Offset: offset}
-		}
-		d.Messages, err = browse(ctx, v.Admin, d.Topic, from, until, after, newMessageRow)
-		if !d.Newest && len(d.Messages) == maxRows {
-			last := d.Messages[maxRows-1]
-			d.Later = last.Stored.In(v.zone).Format("2006-01-02T15:04:05.000")
-			d.After = cursor{Queue: last.Queue, Offset: last.Offset}
-		}
+		d.listing, err = browse(ctx, v, d.Topic, s, newMessageRow)
 	}
 
-	for _, m := range found {
-		d.Messages = append(d.Messages, foundRow(ctx, v, m))
-	}
-	if errors.Is(err, client.ErrNotFound) {
-		err = nil
-	}
-	mayWait := d.ID == "" && d.Key != "" || d.ID != "" && len(found) == 0
-	if err == nil && d.Topic != "" && mayWait {
+	mayWait := d.ID == "" && d.Key != "" && s.after == nil || d.ID != "" && len(d.Messages) == 0
+	if err == nil && mayWait {
 		var waiting []messageRow
-		waiting, err = findWaiting(ctx, v, d.Topic, cmp.Or(d.ID, d.Key), from, until)
-		d.Messages = append(d.Messages, waiting...)
+		waiting, err = findWaiting(ctx, v, d.Topic, cmp.Or(d.ID, d.Key), s.from, s.until)
+		d.Messages = append(waiting, d.Messages...)
 	}
 	return d, err
 }
 
 // foundRow returns the row of a message that a search has found.
 func foundRow(ctx context.Context, v *visit, m *client.MessageExt) messageRow {
-	row := newMessageRow(ctx, m)
+	row := newMessageRow(m)
 	// Reading a queue needs Sub. Get is enough to read a message by its id.
 	if isWaiting(m) || !v.access.may(acl.TopicResource, m.Topic, acl.Sub) {
 		row.At = m.OffsetID()
@@ -219,130 +195,6 @@ func foundRow(ctx context.Context, v *visit, m *client.MessageExt) messageRow {
 		}
 	}
 	return row
-}
-
-// browse returns the first maxRows messages of a topic that were stored between from and until. If from is zero, it
-// returns the newest ones, newest first. Of those stored at from, it leaves out the ones up to after.
-// row reduces a message to the data that is shown.
-func browse(
-	ctx context.Context,
-	a *client.Admin,
-	topic string,
-	from, until time.Time,
-	after cursor,
-	row func(context.Context, *client.MessageExt) messageRow,
-) ([]messageRow, error) {
-	queues, err := a.Queues(ctx, topic)
-	if err != nil {
-		return nil, err
-	}
-	slices.SortFunc(queues, client.MessageQueue.Compare)
-
-	// Read only a few queues at once, since each message may have megabytes.
-	const readers = 4
-	rows := make([][]messageRow, readers)
-	err = overview.Each(ctx, readers, func(ctx context.Context, reader int) error {
-		for i := reader; i < len(queues); i += readers {
-			label, start := queueLabel(queues[i]), from
-			if label < after.Queue {
-				// Rows of one time are sorted by queue, so those of this queue have been shown.
-				start = from.Add(time.Millisecond)
-			}
-			first, end, err := stretch(ctx, a.Client(), queues[i], start, until)
-			if err != nil {
-				return err
-			}
-			if label == after.Queue {
-				first = max(first, min(after.Offset, end-1)+1)
-			}
-			if from.IsZero() {
-				first = max(first, end-maxRows)
-			}
-			// Any one queue may hold all the messages of the page, so take up to maxRows from each.
-			end = min(end, first+maxRows)
-			collect := func(msgs []*client.MessageExt) error {
-				for _, m := range msgs {
-					rows[reader] = append(rows[reader], row(ctx, m))
-				}
-				return nil
-			}
-			_, err = read(ctx, a.Client(), queues[i], first, end, collect)
-			if err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-
-	all := slices.Concat(rows...)
-	slices.SortFunc(all, func(x, y messageRow) int {
-		order := cmp.Or(
-			x.Stored.Compare(y.Stored),
-			cmp.Compare(x.Queue, y.Queue),
-			cmp.Compare(x.Offset, y.Offset),
-		)
-		if from.IsZero() {
-			return -order
-		}
-		return order
-	})
-	return all[:min(len(all), maxRows)], err
-}
-
-// stretch returns the offsets [first, end) of the messages of a queue that were stored between two times. A zero time
-// means no limit.
-func stretch(
-	ctx context.Context,
-	c *client.Client,
-	q client.MessageQueue,
-	from, until time.Time,
-) (first, end int64, err error) {
-	if from.IsZero() {
-		first, err = c.MinOffset(ctx, q)
-	} else {
-		first, err = c.OffsetAt(ctx, q, from)
-	}
-	if err != nil {
-		return 0, 0, err
-	}
-	if until.IsZero() {
-		end, err = c.MaxOffset(ctx, q)
-	} else {
-		// OffsetAt returns the first message at or after a time, and the stretch includes until itself.
-		end, err = c.OffsetAt(ctx, q, until.Add(time.Millisecond))
-	}
-	return first, end, err
-}
-
-// read calls f with the messages of a stretch, at most maxRows at once. hidden describes those that the user may not read.
-func read(
-	ctx context.Context,
-	c *client.Client,
-	q client.MessageQueue,
-	first, end int64,
-	f func([]*client.MessageExt) error,
-) (hidden, err error) {
-	for first < end {
-		batch := int(min(end-first, maxRows))
-		res, err := c.Pull(ctx, q, first, batch, client.Expression{}, 0)
-		if err != nil {
-			return nil, err
-		}
-		hidden = cmp.Or(hidden, withheld.Before(end, q.Topic, res.Withheld))
-		msgs := slices.DeleteFunc(res.Messages, func(m *client.MessageExt) bool {
-			return m.QueueOffset >= end
-		})
-		if err := f(msgs); err != nil {
-			return nil, err
-		}
-
-		// Without progress the loop would never end.
-		if res.Next <= first {
-			break
-		}
-		first = res.Next
-	}
-	return hidden, nil
 }
 
 type messageView struct {
@@ -371,7 +223,7 @@ func viewMessage(ctx context.Context, v *visit) (any, error) {
 	}
 
 	d := &messageView{
-		messageRow: newMessageRow(ctx, m),
+		messageRow: newMessageRow(m),
 		Topic:      ownTopic(m),
 		OffsetID:   m.OffsetID(),
 		Born:       m.BornTime,
@@ -421,9 +273,12 @@ func sendAgain(ctx context.Context, v *visit) (*text, error) {
 		err := v.ConsumeAgain(ctx, group, m)
 		return say("messages sent to consumer group %s again: %s", group, 1), err
 	}
-	res, err := send(ctx, v.Admin, overview.Copy(m))
+	if err := v.confirm(say("Send a copy to all consumer groups of this topic?")); err != nil {
+		return nil, err
+	}
+	res, err := send(ctx, v, overview.Copy(m))
 	if err != nil {
 		return nil, err
 	}
-	return say("a copy is stored as %s: %s", res.ID, placed(res)), nil
+	return say("a copy is stored as %s: %s", linkTo(res), placed(res)), nil
 }

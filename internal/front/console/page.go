@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/rand"
 	"embed"
 	"errors"
 	"html/template"
@@ -12,7 +11,6 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"sync"
 	"time"
 
 	"rmq/client"
@@ -34,9 +32,6 @@ type page struct {
 	// actions handle the forms of the page, by the value of their field "do".
 	actions map[string]action
 }
-
-// action handles a form and returns a sentence that reports the change.
-type action func(ctx context.Context, v *visit) (*text, error)
 
 // visit is one request for a page, or for one of its actions.
 type visit struct {
@@ -71,6 +66,16 @@ var pages = []*page{
 	configPage,
 }
 
+// pageAt returns the page with a path, or nil.
+func pageAt(path string) *page {
+	for _, p := range pages {
+		if p.path == path {
+			return p
+		}
+	}
+	return nil
+}
+
 //go:embed static
 var static embed.FS
 
@@ -80,7 +85,7 @@ var files embed.FS
 // templates are parsed once. Each request uses a clone with the functions for its reader's language and time zone.
 var templates = func() map[string]*template.Template {
 	layout := template.New("layout.html")
-	layout = layout.Funcs(reader{}.functions())
+	layout = layout.Funcs(reader{}.functions()).Funcs(new(shown).functions(reader{}))
 	layout = template.Must(layout.ParseFS(files, "pages/layout.html"))
 	all := map[string]*template.Template{"": layout}
 	for _, p := range pages {
@@ -100,10 +105,28 @@ type shown struct {
 	Session  bool    // the visitor can log out
 	Next     string  // the page after the login form; "": there is no such form
 	Note     note
+	Input    input // of the form that the note is about, unless that has succeeded
 	Error    string
+	Retry    bool // the page has failed for a reason that may pass
 	Data     any
 	Now      time.Time
 	OtherURL template.URL // this page in the other language; "": there is no such address
+}
+
+// functions returns the functions of the templates that depend on this page.
+func (s *shown) functions(who reader) template.FuncMap {
+	all := s.Input.functions()
+	// none explains an empty list. It makes the claim only if nothing can be missing from the list.
+	all["none"] = func(claim string) string {
+		switch {
+		case s.Error != "":
+			return who.say("unknown")
+		case !s.Login.Super():
+			return who.say("None that this login may see.")
+		}
+		return who.say(claim)
+	}
+	return all
 }
 
 // Path and Name are for the navigation.
@@ -128,7 +151,11 @@ func (c *Console) show(w http.ResponseWriter, r *http.Request, a *access, p *pag
 		http.Redirect(w, r, p.path+"?"+q.Encode(), http.StatusSeeOther)
 		return
 	}
+	c.showWith(w, r, a, p, c.notes.take(q.Get("note")))
+}
 
+// showWith serves a page with a note, and with the input of the form if r has one.
+func (c *Console) showWith(w http.ResponseWriter, r *http.Request, a *access, p *page, n note) {
 	ctx, cancel := context.WithTimeout(r.Context(), viewTime)
 	defer cancel()
 	who := a.reader(r)
@@ -136,8 +163,10 @@ func (c *Console) show(w http.ResponseWriter, r *http.Request, a *access, p *pag
 		Title: p.title,
 		Nav:   p.nav,
 		Login: a,
-		Note:  c.notes.take(q.Get("note")),
+		Note:  n,
+		Input: input(r.PostForm),
 	}
+	q := r.URL.Query()
 	q.Del("note")
 	v, err := a.visit(r, q)
 	if err == nil {
@@ -162,6 +191,11 @@ func (c *Console) show(w http.ResponseWriter, r *http.Request, a *access, p *pag
 	c.render(w, r, code, p.file, s)
 }
 
+// absent is a text for something that does not exist.
+type absent struct{ *text }
+
+func (absent) Is(target error) bool { return target == client.ErrNotFound }
+
 // statusOf returns the HTTP status for an error of the cluster.
 func statusOf(err error) int {
 	switch {
@@ -171,42 +205,6 @@ func statusOf(err error) int {
 		return http.StatusNotFound
 	}
 	return http.StatusBadGateway
-}
-
-// act runs the action of a form, then redirects to the page, so that a reload does not repeat the action.
-func (c *Console) act(w http.ResponseWriter, r *http.Request, a *access, p *page) {
-	name := r.PostForm.Get("do")
-	do := p.actions[name]
-	if do == nil {
-		c.refuse(w, r, a, &refusal{http.StatusBadRequest, say("this page has no such action")})
-		return
-	}
-
-	// Closing the window must not stop an action halfway.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), actionTime)
-	defer cancel()
-	var done *text
-	v, err := a.visit(r, r.PostForm)
-	if err == nil {
-		done, err = do(ctx, v)
-	}
-
-	n := note{Text: done}
-	if err != nil {
-		n = note{Text: err, Bad: true}
-	}
-	c.o.Logger.Info("audit",
-		"console", p.path, "do", name, "user", cmp.Or(a.Name, "none"), "peer", r.RemoteAddr, "result", n.Text.Error())
-
-	path := p.path
-	q := r.URL.Query()
-	if name == "delete" && err == nil {
-		// The subject of the page is gone, so return to its list.
-		path = p.nav
-		q = url.Values{}
-	}
-	q.Set("note", c.notes.keep(n))
-	http.Redirect(w, r, path+"?"+q.Encode(), http.StatusSeeOther)
 }
 
 // exportDead serves the dead letters of a group as a download. It has no timeout of its own.
@@ -271,12 +269,13 @@ func (c *Console) render(
 		}
 	}
 	s.Now = time.Now().In(who.zone)
+	s.Retry = code >= http.StatusInternalServerError
 
 	// Render into a buffer, so that a template that fails can still get an error status.
 	var b bytes.Buffer
 	t, err := templates[file].Clone()
 	if err == nil {
-		err = t.Funcs(who.functions()).ExecuteTemplate(&b, "layout.html", s)
+		err = t.Funcs(who.functions()).Funcs(s.functions(who)).ExecuteTemplate(&b, "layout.html", s)
 	}
 	if err != nil {
 		c.o.Logger.Error("a page of the console failed", "page", s.Title, "err", err)
@@ -287,43 +286,4 @@ func (c *Console) render(
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(code)
 	_, _ = w.Write(b.Bytes()) // the browser may be gone
-}
-
-// note reports on the next page what an action has done, or why it failed.
-type note struct {
-	Text error // a *text if the action succeeded
-	Bad  bool
-}
-
-// notes stores notes until a page shows them. The address carries only an id: otherwise a link could make the console
-// display any text.
-type notes struct {
-	mu    sync.Mutex
-	texts map[string]note
-}
-
-// maxNotes bounds the notes that wait for their page. A client that does not follow the redirect never takes its note.
-const maxNotes = 100
-
-// keep stores a note and returns its id. If there are maxNotes already, it drops an arbitrary one.
-func (n *notes) keep(what note) string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for id := range n.texts {
-		if len(n.texts) < maxNotes {
-			break
-		}
-		delete(n.texts, id)
-	}
-	id := rand.Text()
-	n.texts[id] = what
-	return id
-}
-
-// take removes and returns a note. An unknown id gives the zero note.
-func (n *notes) take(id string) note {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	defer delete(n.texts, id)
-	return n.texts[id]
 }

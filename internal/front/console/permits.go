@@ -69,6 +69,11 @@ func (a *access) May(action, kind, name string) (bool, error) {
 	return err == nil && a.may(r.Type, name, actions), err
 }
 
+// MayCreateTopics reports whether there is a topic that the login may create.
+func (a *access) MayCreateTopics() bool {
+	return !a.user || slices.ContainsFunc(a.permits, func(p *acl.Permit) bool { return p.AllowsSome(acl.TopicResource, acl.Create) })
+}
+
 // Super reports whether the login may do everything.
 func (a *access) Super() bool {
 	return !a.user || slices.ContainsFunc(a.permits, func(p *acl.Permit) bool { return p.Super })

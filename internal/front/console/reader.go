@@ -8,6 +8,7 @@ import (
 	"html/template"
 	"net"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -134,6 +135,26 @@ func (r reader) say(format string, args ...any) string {
 	return fmt.Sprintf(format, args...)
 }
 
+// messageLink is a value of a text: the id of a message, which a note shows as a link.
+type messageLink struct{ id, topic string }
+
+func (l messageLink) String() string { return l.id }
+
+// linked is [reader.explain] as HTML, with the links of a text.
+func (r reader) linked(err error) template.HTML {
+	html := template.HTMLEscapeString(r.explain(err))
+	if t, ok := errors.AsType[*text](err); ok {
+		for _, arg := range t.args {
+			if l, ok := arg.(messageLink); ok {
+				id := template.HTMLEscapeString(l.id)
+				to := template.HTMLEscapeString("/messages?" + url.Values{"topic": {l.topic}, "id": {l.id}}.Encode())
+				html = strings.Replace(html, id, `<a href="`+to+`">`+id+"</a>", 1)
+			}
+		}
+	}
+	return template.HTML(html) //nolint:gosec // escaped
+}
+
 // maxErrors limits the errors of one request that a page shows.
 const maxErrors = 5
 
@@ -141,6 +162,10 @@ const maxErrors = 5
 func (r reader) explain(err error) string {
 	if t, ok := err.(*text); ok { //nolint:errorlint // what wraps one has more to say
 		return r.say(t.format, t.args...)
+	}
+
+	if a, ok := err.(absent); ok { //nolint:errorlint // as above
+		return r.explain(a.text)
 	}
 
 	// Explain the parts of an errors.Join one by one. Other errors with several causes have text of their own, which
@@ -193,6 +218,12 @@ var troubles = []trouble{
 			return answered(err, protocol.ResponseNoPermission)
 		},
 		denied: true,
+	},
+	{
+		said: "No broker takes the message: %s",
+		is: func(err error) bool {
+			return errors.As(err, new(*client.NotWritableError))
+		},
 	},
 	{
 		said: "Not found: %s",
@@ -281,6 +312,7 @@ func (r reader) zoneName(t time.Time) string {
 
 // parseTime parses the value of an input of type datetime-local in the reader's zone. "" gives the zero time.
 func (r reader) parseTime(value string) (time.Time, error) {
+	value = strings.TrimSpace(value)
 	if value == "" {
 		return time.Time{}, nil
 	}
@@ -316,6 +348,7 @@ func (r reader) functions() template.FuncMap {
 		"protocol": protocolName,
 		"exact":    r.exact,
 		"explain":  r.explain,
+		"linked":   r.linked,
 		"zone":     zone,
 		"count":    count[int64],
 		"countInt": count[int],

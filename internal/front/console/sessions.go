@@ -56,6 +56,15 @@ func (s *sessions) find(id string) (login, bool) {
 	return found.login, ok && time.Since(found.began) <= sessionTime
 }
 
+// renew replaces the login of a session, if there is one.
+func (s *sessions) renew(id string, who login) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if old, ok := s.byID[id]; ok {
+		s.byID[id] = session{who, old.began}
+	}
+}
+
 func (s *sessions) end(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -125,7 +134,7 @@ func (c *Console) logOut(w http.ResponseWriter, r *http.Request) {
 // ownPage returns the path and query of an address if it names a page of the console, and otherwise the first page.
 func ownPage(address string) string {
 	u, err := url.Parse(address)
-	if err != nil || !slices.ContainsFunc(pages, func(p *page) bool { return p.path == u.Path }) {
+	if err != nil || pageAt(u.Path) == nil {
 		return "/"
 	}
 	return (&url.URL{Path: u.Path, RawQuery: u.RawQuery}).String()

@@ -3,12 +3,17 @@ package console
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
+	"math"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"rmq/client"
+	"rmq/internal/base/config"
 	"rmq/internal/front/overview"
 	"rmq/remoting/protocol"
 )
@@ -17,7 +22,7 @@ import (
 type setting struct {
 	Key     string
 	Label   string      // a key of [texts]
-	Choices [][2]string // values with their keys of [texts]; nil: any text
+	Choices [][2]string // values with their keys of [texts]; nil: a number
 	Value   string
 }
 
@@ -28,11 +33,37 @@ const (
 	keyRetries = "retryMaxTimes"
 )
 
+const keyRetention = "reserve.time"
+
+// check returns the complaint about a value, or nil.
+func (s setting) check(value string) error {
+	n, err := strconv.ParseInt(value, 10, 64)
+	field := say(s.Label)
+	switch {
+	case s.Choices != nil:
+		if !slices.ContainsFunc(s.Choices, func(c [2]string) bool { return c[0] == value }) {
+			return say("%s cannot be %q: give one of its choices", field, value)
+		}
+	case s.Key == keyRetries:
+		if err != nil || n < 0 || n > math.MaxInt32 {
+			return say("%s cannot be %q: give a whole number from 0", field, value)
+		}
+	case value == "", s.Key == keyRetention && n == -1:
+	case strings.HasSuffix(s.Key, ".bytes"):
+		if size, err := config.ParseSize(value); err != nil || size < 1 {
+			return say("%s cannot be %q: give a whole number from 1 or a size such as 10MiB, or leave it empty", field, value)
+		}
+	case err != nil || n < 1:
+		return say("%s cannot be %q: give a whole number from 1, or leave it empty", field, value)
+	}
+	return nil
+}
+
 const permReadWrite = protocol.PermRead | protocol.PermWrite
 
 var topicSettings = []setting{
 	{Key: keyPerm, Label: "Permission", Choices: [][2]string{{"6", "send and consume"}, {"4", "only consume"}, {"2", "only send"}, {"0", "neither"}}},
-	{Key: "reserve.time", Label: "Retention in hours"},
+	{Key: keyRetention, Label: "Retention in hours"},
 	{Key: "quota.send.messages", Label: "Quota in messages/s"},
 	{Key: "quota.send.bytes", Label: "Quota in bytes/s"},
 }
@@ -58,7 +89,8 @@ func filled(all []setting, attributes, fields map[string]string) []setting {
 }
 
 func settingsOfTopic(c *protocol.TopicConfig) []setting {
-	return filled(topicSettings, c.Attributes, map[string]string{keyPerm: strconv.Itoa(int(c.Perm & permReadWrite))})
+	all := filled(topicSettings, c.Attributes, map[string]string{keyPerm: strconv.Itoa(int(c.Perm & permReadWrite))})
+	return slices.DeleteFunc(all, func(s setting) bool { return s.Key == keyRetention && c.MessageType() == protocol.TypeLite })
 }
 
 // settingsOfGroup returns the settings at the first node that has the group, or nil.
@@ -88,29 +120,38 @@ func settingsOfGroup(ctx context.Context, v *visit, nodes []overview.Node, group
 // which an old page does not show.
 func (v *visit) edited(all []setting) (map[string]string, error) {
 	changes := map[string]string{}
+	var errs []error
 	for _, s := range all {
 		value := strings.TrimSpace(v.form.Get(s.Key))
 		if !v.form.Has(s.Key) || slices.Contains(v.form["was."+s.Key], value) {
 			continue
 		}
-		chosen := slices.ContainsFunc(s.Choices, func(c [2]string) bool { return c[0] == value })
-		if strings.ContainsAny(value, ",=") || s.Choices != nil && !chosen {
-			return nil, say("%s cannot be %q: give one of its choices, or a number without commas", s.Key, value)
-		}
+		errs = append(errs, s.check(value))
 		changes[s.Key] = value
 	}
 	if len(changes) == 0 {
 		return nil, say("nothing is changed: edit a field first")
 	}
-	return changes, nil
+	return changes, errors.Join(errs...)
 }
 
-func changesText(changes map[string]string) string {
-	var all []string
-	for _, key := range slices.Sorted(maps.Keys(changes)) {
-		all = append(all, key+"="+changes[key])
+// changesText describes changes with the words of the form, one on a line.
+func changesText(all []setting, changes map[string]string) error {
+	var lines []error
+	for _, s := range all {
+		value, ok := changes[s.Key]
+		if !ok {
+			continue
+		}
+		var now any = value
+		if at := slices.IndexFunc(s.Choices, func(c [2]string) bool { return c[0] == value }); at >= 0 {
+			now = say(s.Choices[at][1])
+		} else if value == "" {
+			now = say("empty")
+		}
+		lines = append(lines, say("%s: %s", say(s.Label), now))
 	}
-	return strings.Join(all, ", ")
+	return errors.Join(lines...)
 }
 
 // atMasters calls change for the master of each broker. After a failure the error also names those that have changed.
@@ -147,6 +188,9 @@ func changeTopic(ctx context.Context, v *visit) (*text, error) {
 		return nil, err
 	}
 	route, err := v.Route(ctx, topic)
+	if hours, ok := changes[keyRetention]; ok && err == nil {
+		err = confirmRetention(ctx, v, topic, hours)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -167,9 +211,48 @@ func changeTopic(ctx context.Context, v *visit) (*text, error) {
 				attributes = append(attributes, "-"+key)
 			}
 		}
-		return v.CreateTopic(ctx, addr, c, strings.Join(attributes, ","))
+		err = v.CreateTopic(ctx, addr, c, strings.Join(attributes, ","))
+		if limit := longestRetention.FindStringSubmatch(fmt.Sprint(err)); limit != nil {
+			return say("%s cannot be %q: give at most %s, or raise fileReservedTime in the configuration of the broker",
+				say("Retention in hours"), changes[keyRetention], limit[1])
+		}
+		return err
 	})
-	return say("topic %s is changed: %s", topic, changesText(changes)), err
+	return say("topic %s is changed: %s", topic, changesText(topicSettings, changes)), err
+}
+
+// longestRetention finds the limit in a broker's rejection. Few users may read it from the configuration.
+var longestRetention = regexp.MustCompile(`above fileReservedTime=(\d+)`)
+
+// confirmRetention asks before a change of the retention that may delete messages.
+func confirmRetention(ctx context.Context, v *visit, topic, hours string) error {
+	stats, err := v.TopicStorage(ctx, topic)
+	if err != nil {
+		return err
+	}
+	var now topicRow
+	now.fill(stats)
+	n, _ := strconv.ParseInt(hours, 10, 64) // checked, or empty
+	switch {
+	case n < 1:
+		return v.confirm(say("Topic %s has %s messages. Delete those that are older than the retention of the broker?", topic, now.Messages))
+	case now.Retention > 0 && n >= int64(now.Retention.Hours()):
+		return nil
+	}
+
+	var older int64
+	_, err = v.Queues(ctx, topic) // loads the route
+	for q, o := range stats.OffsetTable {
+		if err == nil {
+			var kept int64
+			kept, err = v.Client().OffsetAt(ctx, q, time.Now().Add(-time.Duration(min(n, math.MaxInt64/int64(time.Hour)))*time.Hour))
+			older += max(kept-o.MinOffset, 0)
+		}
+	}
+	if err != nil {
+		return v.confirm(say("Topic %s has %s messages. Delete those that are older than %s h?", topic, now.Messages, n))
+	}
+	return v.confirm(say("Topic %s has %s messages, and %s of them are older than %s h. Delete those?", topic, now.Messages, older, n))
 }
 
 func changeGroup(ctx context.Context, v *visit) (*text, error) {
@@ -178,11 +261,7 @@ func changeGroup(ctx context.Context, v *visit) (*text, error) {
 	if err != nil {
 		return nil, err
 	}
-	given, set := changes[keyRetries]
-	retries, err := strconv.ParseInt(given, 10, 32)
-	if set && (err != nil || retries < 0) {
-		return nil, say("%q is not a number of retries: give 0 or more", given)
-	}
+	retries, _ := strconv.ParseInt(changes[keyRetries], 10, 32) // checked
 	info, err := v.Cluster(ctx)
 	if err != nil {
 		return nil, err
@@ -210,5 +289,5 @@ func changeGroup(ctx context.Context, v *visit) (*text, error) {
 		}
 		return v.CreateGroup(ctx, addr, c)
 	})
-	return say("consumer group %s is changed: %s", group, changesText(changes)), err
+	return say("consumer group %s is changed: %s", group, changesText(groupSettings, changes)), err
 }

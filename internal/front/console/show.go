@@ -14,7 +14,7 @@ import (
 
 // tracks has the text for each state of a message in a group.
 var tracks = map[diagnose.TrackStatus]string{
-	diagnose.TrackConsumed:      "consumed",
+	diagnose.TrackConsumed:      "consumed or skipped", // an offset may have been moved past it
 	diagnose.TrackFiltered:      "skipped: its tag is not subscribed to",
 	diagnose.TrackPull:          "it pulls, and does not say what it has consumed",
 	diagnose.TrackNotConsumed:   "not consumed yet",

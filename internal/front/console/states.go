@@ -107,7 +107,7 @@ func findWaiting(ctx context.Context, v *visit, topic, key string, from, until t
 				continue
 			}
 			seen[m.ID()] = true
-			row := newMessageRow(ctx, m)
+			row := newMessageRow(m)
 			row.At = m.OffsetID() // a user may not read the queue that it waits in
 			if row.State = h.waitingState(ctx, v, m); !errors.Is(row.State, stateArrived) {
 				rows = append(rows, row)
@@ -236,7 +236,7 @@ func (h holder) retryState(ctx context.Context, v *visit, group string, m *clien
 		return say("unknown: %s", err)
 	}
 	if stats.OffsetTable[m.Queue].ConsumerOffset > m.QueueOffset {
-		return say("consumed at retry %s", m.ReconsumeTimes)
+		return say("consumed or skipped at retry %s", m.ReconsumeTimes)
 	}
 	return say("failed: waiting for retry %s", m.ReconsumeTimes)
 }

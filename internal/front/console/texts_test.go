@@ -19,7 +19,7 @@ var (
 	quoted       = regexp.MustCompile(`"((?:[^"\\]|\\.)*)"`)
 	anyAction    = regexp.MustCompile(`\{\{[^}]*\}\}`)
 	element      = regexp.MustCompile(`<[^>]*>`)
-	visibleValue = regexp.MustCompile(`(?:aria-label|placeholder|title|alt|data-label|data-ask)="([^"]*)"`)
+	visibleValue = regexp.MustCompile(`(?:aria-label|placeholder|title|alt|data-label)="([^"]*)"`)
 	verb         = regexp.MustCompile(`%(\[\d\])?.`)
 )
 
@@ -34,7 +34,7 @@ func sources(t *testing.T) (all, forReaders map[string]bool) {
 		for _, action := range anyAction.FindAllString(string(page), -1) {
 			for i, q := range quoted.FindAllStringSubmatch(action, -1) {
 				all[q[1]] = true
-				if i == 0 && regexp.MustCompile(`^\{\{t "`).MatchString(action) {
+				if i == 0 && regexp.MustCompile(`^\{\{(t|none) "`).MatchString(action) {
 					forReaders[q[1]] = true
 				}
 			}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -118,6 +119,9 @@ func askTopics(ctx context.Context, a *client.Admin, names []string) []topicRow 
 	return rows
 }
 
+// topicName repeats the rule of brokers, which give their reason in English only.
+var topicName = regexp.MustCompile(`^[%|\w-]{1,127}$`)
+
 // makeTopic makes a topic at all masters of a cluster.
 func makeTopic(ctx context.Context, v *visit) (*text, error) {
 	topic := strings.TrimSpace(v.form.Get("topic"))
@@ -125,6 +129,10 @@ func makeTopic(ctx context.Context, v *visit) (*text, error) {
 	badQueues := err != nil || queues < 1 || queues > 1<<16
 	if topic == "" || badQueues {
 		return nil, say("give the topic a name, and 1 to %s queues", 1<<16)
+	}
+
+	if !topicName.MatchString(topic) {
+		return nil, say("%q is no name of a topic: use up to 127 letters, digits, - and _", topic)
 	}
 
 	// CreateTopic would silently change a topic that exists.
@@ -273,9 +281,14 @@ func viewTopic(ctx context.Context, v *visit) (any, error) {
 }
 
 func sendMessage(ctx context.Context, v *visit) (*text, error) {
-	res, err := send(ctx, v.Admin, &client.Message{
+	// A browser sends each line break that was typed as CR LF.
+	body := strings.ReplaceAll(v.form.Get("body"), "\r\n", "\n")
+	if body == "" {
+		return nil, say("give the message a body")
+	}
+	res, err := send(ctx, v, &client.Message{
 		Topic:     v.form.Get("topic"),
-		Body:      []byte(v.form.Get("body")),
+		Body:      []byte(body),
 		Tags:      strings.TrimSpace(v.form.Get("tags")),
 		Keys:      strings.Fields(v.form.Get("keys")),
 		LiteTopic: strings.TrimSpace(v.form.Get("lite")),
@@ -283,7 +296,11 @@ func sendMessage(ctx context.Context, v *visit) (*text, error) {
 	if err != nil {
 		return nil, err
 	}
-	return say("message %s is stored: %s", res.ID, placed(res)), nil
+	return say("message %s is stored: %s", linkTo(res), placed(res)), nil
+}
+
+func linkTo(res *client.SendResult) messageLink {
+	return messageLink{id: res.ID, topic: res.Queue.Topic}
 }
 
 // placed describes where a message is stored, and its status if that is not SendOK.
@@ -300,8 +317,8 @@ const producerGroup = "rmq_console"
 
 // send sends m with a producer of its own. It drops the error if the message is stored anyway: a user who saw an error
 // would send it once more.
-func send(ctx context.Context, a *client.Admin, m *client.Message) (*client.SendResult, error) {
-	p, err := a.Client().NewProducer(client.ProducerOptions{Group: producerGroup})
+func send(ctx context.Context, v *visit, m *client.Message) (*client.SendResult, error) {
+	p, err := v.Client().NewProducer(client.ProducerOptions{Group: producerGroup})
 	if err != nil {
 		return nil, err
 	}
@@ -309,7 +326,19 @@ func send(ctx context.Context, a *client.Admin, m *client.Message) (*client.Send
 	if res != nil {
 		err = nil
 	}
+	if errors.As(err, new(*client.NotWritableError)) && forbidsSending(ctx, v, m.Topic) {
+		err = say("the permission of topic %s does not allow sending: change it in the settings of the topic", m.Topic)
+	}
 	return res, errors.Join(err, p.Close(ctx))
+}
+
+// forbidsSending reports whether the topic itself is closed to producers. A route looks the same if only its brokers are.
+func forbidsSending(ctx context.Context, v *visit, topic string) bool {
+	masters, _ := mastersOf(ctx, v, topic) // the caller has an error to report anyway
+	return slices.ContainsFunc(masters, func(addr string) bool {
+		c, err := v.Topic(ctx, addr, topic)
+		return err == nil && c.Perm&protocol.PermWrite == 0
+	})
 }
 
 // deleteTopic removes a topic with its messages, if the user has confirmed by typing its name.

@@ -25,6 +25,7 @@ type traceView struct {
 	Find     string // the id or a key of the message
 	Topic    string // the topic that holds the traces
 	Messages []tracedMessage
+	Cut      bool // there are older traces
 	Nobody   bool // no client has ever written a trace to the topic
 }
 
@@ -69,6 +70,8 @@ func viewTrace(ctx context.Context, v *visit) (any, error) {
 	case errors.Is(err, client.ErrNotFound):
 		return d, nil
 	}
+
+	d.Cut = len(found) >= maxPerQuery
 
 	// Another cluster may have other users, and topics of the same names.
 	found = slices.DeleteFunc(found, func(m *client.MessageExt) bool {

@@ -195,11 +195,17 @@ func changeUser(ctx context.Context, v *visit) (*text, error) {
 	}
 	header := &codec.UserHeader{Username: name}
 	err := changeAll(ctx, v, codec.RequestAuthUpdateUser, header, &u)
+	if err == nil && u.Password != "" && v.access.user && v.access.Name == name {
+		v.access.password = u.Password // so the session goes on
+	}
 	return say("user %s was changed", name), err
 }
 
 func deleteUser(ctx context.Context, v *visit) (*text, error) {
 	name := v.form.Get("user")
+	if err := v.confirm(say("Delete the user %s?", name)); err != nil {
+		return nil, err
+	}
 	header := &codec.UserHeader{Username: name}
 	err := changeAll(ctx, v, codec.RequestAuthDeleteUser, header, nil)
 	return say("user %s was deleted", name), err
@@ -210,7 +216,8 @@ func putPolicy(ctx context.Context, v *visit) (*text, error) {
 	name := v.form.Get("user")
 	resource := strings.TrimSpace(v.form.Get("resource"))
 	kind := v.form.Get("kind")
-	if resource != "" && kind != "" {
+	// No name has a colon, so one that has is a whole resource, as the manual writes it.
+	if resource != "" && kind != "" && !strings.Contains(resource, ":") {
 		resource = kind + ":" + resource
 	}
 	isSeparator := func(r rune) bool {
@@ -242,6 +249,9 @@ func deletePolicy(ctx context.Context, v *visit) (*text, error) {
 	if resource == "" {
 		// A request without a resource would delete all policies of the user.
 		return nil, say("choose a policy")
+	}
+	if err := v.confirm(say("Delete the policy for %s?", resource)); err != nil {
+		return nil, err
 	}
 	header := &codec.ACLHeader{
 		Subject:  subject(name),

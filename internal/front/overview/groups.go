@@ -104,8 +104,8 @@ func TypeOf(cc *protocol.ConsumerConnection, lag Lag) string {
 	return types[cc.ConsumeType]
 }
 
-// GroupNames returns the consumer groups that have had a member or have offsets, sorted. The error names brokers that
-// do not answer.
+// GroupNames returns the consumer groups, sorted, without those that brokers have for themselves. The error names brokers
+// that do not answer.
 func GroupNames(ctx context.Context, a *client.Admin) ([]string, error) {
 	topics, err := a.Topics(ctx)
 	if err != nil {
@@ -122,7 +122,7 @@ func GroupNames(ctx context.Context, a *client.Admin) ([]string, error) {
 		return slices.Sorted(maps.Keys(names)), err
 	}
 
-	// A group that never had a member has no retry topic. Such groups are few, so query the offsets of each.
+	// A group that never had a member has no retry topic.
 	var mu sync.Mutex
 	err = Each(ctx, len(nodes), func(ctx context.Context, i int) error {
 		if nodes[i].ID != 0 {
@@ -132,21 +132,11 @@ func GroupNames(ctx context.Context, a *client.Admin) ([]string, error) {
 		if err != nil {
 			return err
 		}
+		mu.Lock()
+		defer mu.Unlock()
 		for group := range all.SubscriptionGroupTable {
-			mu.Lock()
-			known := names[group] || strings.HasPrefix(group, systemGroups)
-			mu.Unlock()
-			if known {
-				continue
-			}
-			s, err := a.ConsumeStatsAt(ctx, nodes[i].Addr, group, "")
-			if err != nil {
-				return err
-			}
-			if len(s.OffsetTable) > 0 {
-				mu.Lock()
+			if !IsSystemGroup(group) {
 				names[group] = true
-				mu.Unlock()
 			}
 		}
 		return nil
@@ -154,8 +144,24 @@ func GroupNames(ctx context.Context, a *client.Admin) ([]string, error) {
 	return slices.Sorted(maps.Keys(names)), err
 }
 
-// systemGroups begins the names of groups that brokers have for themselves.
-const systemGroups = "CID_RMQ_SYS_"
+// systemGroups are those that every broker has (org.apache.rocketmq.common.MixAll).
+var systemGroups = []string{
+	"DEFAULT_CONSUMER",
+	"TOOLS_CONSUMER",
+	"SCHEDULE_CONSUMER",
+	"FILTERSRV_CONSUMER",
+	"__MONITOR_CONSUMER",
+	"SELF_TEST_C_GROUP",
+	"CID_ONS-HTTP-PROXY",
+	"CID_ONSAPI_PERMISSION",
+	"CID_ONSAPI_OWNER",
+	"CID_ONSAPI_PULL",
+}
+
+// IsSystemGroup reports whether brokers have a consumer group for themselves.
+func IsSystemGroup(group string) bool {
+	return slices.Contains(systemGroups, group) || strings.HasPrefix(group, "CID_RMQ_SYS_")
+}
 
 // AskGroup collects the state of a group from the brokers; values that are not available stay empty.
 func AskGroup(ctx context.Context, a *client.Admin, group string) Group {

@@ -81,3 +81,21 @@ func (p *Permit) Allows(t ResourceType, name string, oneOf Actions) bool {
 	}
 	return false
 }
+
+// AllowsSome is [Permit.Allows] for at least one name.
+func (p *Permit) AllowsSome(t ResourceType, oneOf Actions) bool {
+	if p.Allows(t, "any", oneOf) {
+		return true
+	}
+	if p.who == nil {
+		return false
+	}
+	for _, entries := range p.who.policies {
+		for _, e := range entries {
+			if p.Allows(t, e.resource.Name, oneOf) {
+				return true
+			}
+		}
+	}
+	return false
+}

@@ -16,7 +16,7 @@ type PromoteHeader struct {
 
 // ConfigHeader is the header of GET_BROKER_CONFIG and GET_NAMESRV_CONFIG. Apache's have none.
 type ConfigHeader struct {
-	// Origins puts a comment above each key with the source of its value.
+	// Origins puts a comment above each key with the source of its value, and "# live" above that of a live key.
 	Origins bool `ext:"origins"`
 }
 

@@ -104,6 +104,9 @@ func (m *Meter) View(now time.Time, sizes bool) (minute, hour, day Stat) {
 	return minute, hour, day
 }
 
+// shortestWindow is the least time that a rate is taken over. One message in a window that has just begun is no burst.
+const shortestWindow = 10 * time.Second
+
 // stat summarizes the window from its first sample to last.
 func (w meterWindow) stat(last meterSample, sizes bool) (s Stat) {
 	if len(w) == 0 {
@@ -114,9 +117,7 @@ func (w meterWindow) stat(last meterSample, sizes bool) (s Stat) {
 	if sizes {
 		s.Sum = last.size - first.size
 	}
-	if took := last.at - first.at; took > 0 {
-		s.TPS = float64(s.Sum) * 1000 / float64(took)
-	}
+	s.TPS = float64(s.Sum) / max(time.Duration(last.at-first.at)*time.Millisecond, shortestWindow).Seconds()
 	if n := last.calls - first.calls; n > 0 {
 		s.AvgPT = float64(s.Sum) / float64(n)
 	}

@@ -90,3 +90,11 @@ func idAt(ids string, i int) string {
 	at := min(i*(size+1), len(ids))
 	return ids[at:min(at+size, len(ids))]
 }
+
+// Status returns how safely the message is stored. It means nothing unless [Receipt.Stored] is true.
+func (r Receipt) Status() SendStatus {
+	if r.of == nil {
+		return SendOK
+	}
+	return r.of.Status
+}

@@ -60,6 +60,7 @@ func families() []family {
 // tool is the environment of a command.
 type tool struct {
 	admin  *client.Admin
+	in     io.Reader
 	out    io.Writer // for results
 	json   bool      // --json was given
 	stderr io.Writer // for notes
@@ -126,6 +127,7 @@ func newClusterCmd(c command, group string, stdout, stderr io.Writer) *cobra.Com
 			t := &tool{
 				options: o,
 				admin:   admin,
+				in:      cmd.InOrStdin(),
 				out:     stdout,
 				stderr:  stderr,
 				json:    asJSON,

@@ -56,10 +56,17 @@ func textf(format string, args ...any) string {
 
 // bodyFor returns a message's body as it is written to w. Only a terminal gets escapes: scripts read the bytes.
 func bodyFor(w io.Writer, body string) string {
-	if f, ok := w.(*os.File); ok {
-		if info, err := f.Stat(); err == nil && info.Mode()&os.ModeCharDevice != 0 {
-			return escaped(body, "\n\t")
-		}
+	if isDevice(w) {
+		return escaped(body, "\n\t")
 	}
 	return body
+}
+
+func isDevice(w io.Writer) bool {
+	f, ok := w.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := f.Stat()
+	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }

@@ -17,7 +17,7 @@ func readCommands() []command {
 	return []command{
 		{"printMsg", "Print the messages of a topic", printMsg},
 		{"printMsgByQueue", "Print the messages of one queue, or count their tags", printMsgByQueue},
-		{"consumeMessage", "Print messages without committing offsets", consumeMessage},
+		{"consumeMessage", "Print or follow messages without committing offsets", consumeMessage},
 	}
 }
 
@@ -60,7 +60,7 @@ func (s span) offsets(ctx context.Context, t *tool, q client.MessageQueue) (from
 }
 
 // pullBatch is the most messages that one pull requests. A broker may return fewer.
-const pullBatch = 32
+const pullBatch = 1024
 
 // read calls each for the messages at the offsets [from, to) of a queue, until each returns an error. It returns the
 // offset at which it stopped and the status of the last pull.
@@ -226,60 +226,6 @@ func printMsgByQueue(f *flags) action {
 	}
 }
 
-func consumeMessage(f *flags) action {
-	topic := f.need("topic", "t", "`name` of the topic")
-	broker := f.text("broker-name", "b", "", "only this `broker`")
-	queue := f.Int32P("queue-id", "i", -1, "with -b: only this `queue`")
-	offset := f.number("offset", "o", -1, "with -i: start at this `offset`")
-	limit := f.number("message-number", "c", 128, "maximum `number` of messages")
-	when := newSpan(f, "s")
-	f.ignored("consumer-group", "g", "nothing is committed for any consumer group")
-
-	return func(ctx context.Context, t *tool) (any, error) {
-		if *limit < 1 {
-			return nil, usage("--message-number=%d: use at least 1", *limit)
-		}
-		if *queue >= 0 && *broker == "" {
-			return nil, usage("give -b (--broker-name) with -i: queues of different brokers have the same numbers")
-		}
-		if *offset >= 0 && *queue < 0 {
-			return nil, usage("give -i (--queue-id) with -o: an offset belongs to a queue")
-		}
-
-		queues, err := t.admin.Queues(ctx, *topic)
-		if err != nil {
-			return nil, err
-		}
-		slices.SortFunc(queues, client.MessageQueue.Compare)
-		queues = slices.DeleteFunc(queues, func(q client.MessageQueue) bool {
-			otherBroker := *broker != "" && q.BrokerName != *broker
-			otherQueue := *queue >= 0 && q.QueueID != *queue
-			return otherBroker || otherQueue
-		})
-		if len(queues) == 0 {
-			return nil, fmt.Errorf("topic %s, broker %s, queue %d: %w: see mqadmin topicRoute -l -t %s",
-				*topic, *broker, *queue, client.ErrNotFound, *topic)
-		}
-
-		// The limit applies to all queues together.
-		left := *limit
-		return nil, eachQueue(ctx, queues, func(q client.MessageQueue) error {
-			if left == 0 {
-				return nil
-			}
-			from, to, err := when.offsets(ctx, t, q)
-			if err != nil {
-				return err
-			}
-			if *offset >= 0 {
-				from = *offset
-			}
-			left, err = consumeQueue(ctx, t, q, from, to, left)
-			return err
-		})
-	}
-}
-
 // eachQueue calls f for each queue. If a broker does not answer, it skips that broker's remaining queues and continues
 // with the others.
 func eachQueue(ctx context.Context, queues []client.MessageQueue, f func(client.MessageQueue) error) error {
@@ -296,38 +242,4 @@ func eachQueue(ctx context.Context, queues []client.MessageQueue, f func(client.
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// errEnough ends a read when the limit of messages is reached.
-var errEnough = errors.New("enough")
-
-// consumeQueue prints up to left messages and returns the remainder of that limit.
-func consumeQueue(
-	ctx context.Context,
-	t *tool,
-	q client.MessageQueue,
-	from, to, left int64,
-) (int64, error) {
-	first := true
-	printOne := func(m *client.MessageExt) error {
-		if first {
-			t.say("Consume ok")
-			first = false
-		}
-		err := t.print(m, true, charset{})
-		left--
-		if err == nil && left <= 0 {
-			return errEnough
-		}
-		return err
-	}
-
-	at, status, err := read(ctx, t, q, from, to, client.Tags(), printOne)
-	switch {
-	case errors.Is(err, errEnough):
-		return 0, nil
-	case err == nil:
-		t.say("%s print msg finished. status=%s, offset=%d", queueText(q), status, at)
-	}
-	return left, err
 }

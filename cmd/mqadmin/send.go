@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -11,7 +12,7 @@ import (
 
 func sendCommands() []command {
 	return []command{
-		{"sendMessage", "Send a message", sendMessage},
+		{"sendMessage", "Send a message, or the lines of a file or pipe", sendMessage},
 		{"sendMsgStatus", "Measure the send latency of one broker", sendMsgStatus},
 		{"checkMsgSendRT", "Measure the send latency of each queue of a topic", checkMsgSendRT},
 	}
@@ -40,7 +41,8 @@ func newSentRow(r *client.SendResult) sentRow {
 
 func sendMessage(f *flags) action {
 	topic := f.need("topic", "t", "`name` of the topic")
-	body := f.need("body", "p", "message body, as UTF-8 `text`")
+	body := f.text("body", "p", "", "message body, as UTF-8 `text`")
+	lines := f.text("lines", "", "", "instead of -p: send each line of this `file` as a message, in order; - is standard input")
 	keys := f.text("key", "k", "", "message `keys`, separated by spaces")
 	tag := f.text("tags", "c", "", "message `tag`")
 	broker := f.text("broker", "b", "", "`name` of the broker to send to")
@@ -49,6 +51,9 @@ func sendMessage(f *flags) action {
 	lite := f.text("lite-topic", "", "", "`name` of the lite topic, in a topic of the type LITE")
 	delay := f.Duration("delay", 0, "`time` by which to delay delivery, such as 90s or 1h30m")
 	return func(ctx context.Context, t *tool) (any, error) {
+		if (*body == "") == (*lines == "") {
+			return nil, usage("give either -p (--body) or --lines: see mqadmin sendMessage --help")
+		}
 		if *delay < 0 {
 			return nil, usage("--delay=%s: use a time from now on, like 90s", *delay)
 		}
@@ -57,8 +62,9 @@ func sendMessage(f *flags) action {
 		}
 
 		p, err := t.client().NewProducer(client.ProducerOptions{
-			Group: toolGroup(),
-			Trace: *trace,
+			Group:       toolGroup(),
+			Trace:       *trace,
+			MaxInFlight: linesInFlight,
 		})
 		if err != nil {
 			return nil, err
@@ -79,24 +85,33 @@ func sendMessage(f *flags) action {
 			m.DeliverAt = time.Now().Add(*delay)
 		}
 
+		if *lines != "" {
+			return sendLines(ctx, t, p, *lines, m, toBroker(*broker, *queue))
+		}
+
 		// With a result the message is stored, even if there is an error too. The status shows how safely.
 		res, err := p.Send(ctx, m, opts...)
 		if res == nil {
 			return nil, err
 		}
-		if res.Status != client.SendOK {
-			err = fmt.Errorf("%s: the message is stored, but less safely than the broker is set to: see mqadmin health", res.Status)
-		}
-		return []sentRow{newSentRow(res)}, err
+		return []sentRow{newSentRow(res)}, cmp.Or(lessSafe(res.Status), err)
 	}
 }
 
-// toBroker selects queue id of a broker, or its first queue if id is negative.
+// lessSafe returns the error for a message that is stored, but not as the broker's mode promises.
+func lessSafe(status client.SendStatus) error {
+	if status == client.SendOK {
+		return nil
+	}
+	return fmt.Errorf("%s: the message is stored, but less safely than the broker is set to: see mqadmin health", status)
+}
+
+// toBroker selects queue id of a broker, or its first queue if id is negative. Without a name any broker will do.
 func toBroker(name string, id int32) client.QueueSelector {
 	return func(queues []client.MessageQueue, m *client.Message) (client.MessageQueue, error) {
 		for _, q := range queues {
 			wanted := id < 0 || q.QueueID == id
-			if q.BrokerName == name && wanted {
+			if (q.BrokerName == name || name == "") && wanted {
 				return q, nil
 			}
 		}
@@ -166,6 +181,7 @@ func sendMsgStatus(f *flags) action {
 				sentRow: newSentRow(res),
 			}
 			sent = append(sent, row)
+			t.leaveOut(lessSafe(res.Status))
 			r.and("rt=%.2fms, SendResult=SendResult "+
 				"[sendStatus=%s, msgId=%s, offsetMsgId=%s, messageQueue=%s, queueOffset=%d]",
 				row.RT, row.Status, row.ID, row.OffsetID, queueText(res.Queue), row.Offset)
@@ -235,6 +251,7 @@ func checkMsgSendRT(f *flags) action {
 			if res == nil {
 				return out, err
 			}
+			t.leaveOut(lessSafe(res.Status))
 		}
 		return out, nil
 	}

@@ -41,7 +41,7 @@ func fill(t testing.TB, dir string, leave int64) string {
 	labtest.Eventually(t, time.Minute, "the disk is filled", func() bool { // the broker may take some of it between the calls
 		var st unix.Statfs_t
 		require.NoError(t, unix.Statfs(dir, &st))
-		room := int64(st.Bavail)*st.Bsize - leave
+		room := int64(st.Bavail)*st.Frsize - leave
 		if room <= 0 {
 			return true
 		}

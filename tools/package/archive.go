@@ -74,6 +74,7 @@ func (r *release) installable(format, arch string, entries []entry) (string, err
 	}
 	info.Scripts.PostInstall = filepath.Join(r.source, "deploy", "postinstall.sh")
 	info.Scripts.PreRemove = filepath.Join(r.source, "deploy", "preremove.sh")
+	info.Scripts.PostRemove = filepath.Join(r.source, "deploy", "postremove.sh")
 	for _, e := range entries {
 		if e.root == "" {
 			continue

@@ -163,7 +163,7 @@ func Main(d *Daemon, args []string, stdout, stderr io.Writer) int {
 		return ExitOK
 	}
 	if f.version {
-		fmt.Fprintln(stdout, d.Name, version.String())
+		fmt.Fprintln(stdout, cmp.Or(d.Help.Program, d.Name), version.String())
 		return ExitOK
 	}
 

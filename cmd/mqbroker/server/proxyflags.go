@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/spf13/pflag"
+	"github.com/tidwall/jsonc"
 
 	"rmq/cmd/internal/process"
 	"rmq/internal/base/config"
@@ -122,8 +123,8 @@ func (p *proxyFlags) readFile() error {
 		return fmt.Errorf("read -pc: %w", err)
 	}
 	var values map[string]json.RawMessage
-	if err := json.Unmarshal(text, &values); err != nil {
-		return fmt.Errorf(`%s is not a JSON object such as {"grpcServerPort": 8081}, without comments: %w`, p.file, err)
+	if err := json.Unmarshal(jsonc.ToJSON(text), &values); err != nil {
+		return fmt.Errorf(`%s is not a JSON object such as {"grpcServerPort": 8081}: %w`, p.file, err)
 	}
 
 	p.keys = map[string]string{}

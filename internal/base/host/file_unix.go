@@ -55,7 +55,7 @@ func Space(name string) (total, free, avail int64, err error) {
 	if err := unix.Statfs(name, &st); err != nil {
 		return 0, 0, 0, &os.PathError{Op: "statfs", Path: name, Err: err}
 	}
-	block := uint64(st.Bsize)
+	block := blockBytes(&st)
 	return int64(st.Blocks * block), int64(st.Bfree * block), int64(st.Bavail * block), nil
 }
 

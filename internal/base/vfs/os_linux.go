@@ -72,9 +72,9 @@ func (osFS) Usage(name string) (Usage, error) {
 		return Usage{}, &os.PathError{Op: "statfs", Path: name, Err: err}
 	}
 	return Usage{
-		Total: int64(st.Blocks) * st.Bsize,
-		Free:  int64(st.Bfree) * st.Bsize,
-		Avail: int64(st.Bavail) * st.Bsize,
+		Total: int64(st.Blocks) * st.Frsize,
+		Free:  int64(st.Bfree) * st.Frsize,
+		Avail: int64(st.Bavail) * st.Frsize,
 		Type:  st.Type,
 
 		NoInodes: st.Files > 0 && st.Ffree == 0,

@@ -36,8 +36,8 @@ func (h hostFiles) describeCPU(fs procfs.FS, r *results.Host) {
 func describeFS(d *results.Disk) {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(d.Dir, &fs); err == nil {
-		d.TotalBytes = int64(fs.Blocks) * fs.Bsize
-		d.FreeBytes = int64(fs.Bavail) * fs.Bsize
+		d.TotalBytes = int64(fs.Blocks) * fs.Frsize
+		d.FreeBytes = int64(fs.Bavail) * fs.Frsize
 		d.FSFeatures = []string{"block=" + strconv.FormatInt(fs.Bsize, 10)}
 	}
 }

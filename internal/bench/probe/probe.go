@@ -125,7 +125,7 @@ func (s *session) checkDir(dir string) error {
 	if err := unix.Statfs(dir, &st); err != nil {
 		return &os.PathError{Op: "statfs", Path: dir, Err: err}
 	}
-	free := int64(st.Bavail) * st.Bsize
+	free := int64(st.Bavail) * st.Frsize
 	if err := checkSpace(dir, s.spaceNeeded(), free); err != nil {
 		return err
 	}

@@ -35,6 +35,9 @@ func (c *Config) reviewAdvertised(r *config.Review) {
 		r.Note("brokerIP1", "the broker listens only at bindAddress="+c.BindAddress+": give both keys the same address")
 	case advertised.IsLoopback() && slices.ContainsFunc(c.NamesrvAddr, isBeyondLoopback):
 		r.Note("brokerIP1", "clients on other hosts get "+c.BrokerIP1+" from the name server"+fix)
+	case advertised.IsLoopback() && !r.Set("brokerIP1") && config.IsWildcard(c.BindAddress):
+		r.Note("brokerIP1", "this host has no address yet, so clients get "+c.BrokerIP1+
+			": restart the broker when its network is up, or write this key")
 	}
 
 	if external == c.BrokerIP1 && port == strconv.Itoa(c.HAListenPort) {

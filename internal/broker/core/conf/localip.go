@@ -27,6 +27,8 @@ var guestLinks = regexp.MustCompile(`^(docker|br-[0-9a-f]{12}$|podman|nerdctl|cn
 type hostAddr struct {
 	ip   netip.Addr
 	link link
+	// extra is set for an address that is not the first of its kind on its interface, as a floating one is not.
+	extra bool
 }
 
 func hostAddrs() (all []hostAddr) {
@@ -40,33 +42,38 @@ func hostAddrs() (all []hostAddr) {
 			kind = virtualLink
 		}
 		addrs, _ := in.Addrs() // it has just been removed
+		seen := map[int]bool{} // by the length of the address
 		for _, a := range addrs {
 			if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().IsGlobalUnicast() {
-				all = append(all, hostAddr{p.Addr(), kind})
+				all = append(all, hostAddr{p.Addr(), kind, seen[p.Addr().BitLen()]})
+				seen[p.Addr().BitLen()] = true
 			}
 		}
 	}
 	return all
 }
 
-// sourceTo returns the source address of the route to host:port, or the zero value. It sends nothing there.
-func sourceTo(network, addr string) netip.Addr {
+// sourceTo returns the source address of the route to host:port, or the zero value. local reports that the route leads to that
+// same address. It sends nothing there.
+func sourceTo(network, addr string) (ip netip.Addr, local bool) {
 	dialer := net.Dialer{Timeout: time.Second} // for DNS
 	conn, err := dialer.DialContext(context.Background(), network, addr)
 	if err != nil {
-		return netip.Addr{}
+		return netip.Addr{}, false
 	}
 	defer func() { _ = conn.Close() }()
-	return conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
+	from := conn.LocalAddr().(*net.UDPAddr)
+	return from.AddrPort().Addr().Unmap(), from.IP.Equal(conn.RemoteAddr().(*net.UDPAddr).IP)
 }
 
 // chooseAddr returns the default of brokerIP1: the address by which this host reaches a name server. One on loopback or in a
-// container of this host shows nothing about other hosts. IPv4 comes first, because every client has it.
-func chooseAddr(own []hostAddr, nameServers []string, source func(network, addr string) netip.Addr) netip.Addr {
+// container of this host shows nothing about other hosts. Nor does one at an extra address of this host, which may float
+// to another. IPv4 comes first, because every client has it.
+func chooseAddr(own []hostAddr, nameServers []string, source func(network, addr string) (netip.Addr, bool)) netip.Addr {
 	routed := func(network string) netip.Addr {
 		for _, server := range nameServers {
-			ip := source(network, server)
-			if slices.ContainsFunc(own, func(a hostAddr) bool { return a.ip == ip && a.link != guestLink }) {
+			ip, local := source(network, server)
+			if slices.ContainsFunc(own, func(a hostAddr) bool { return a.ip == ip && a.link != guestLink && (!local || !a.extra) }) {
 				return ip
 			}
 		}
@@ -78,11 +85,11 @@ func chooseAddr(own []hostAddr, nameServers []string, source func(network, addr 
 	return cmp.Or(routed("udp6"), addrOn(own, guestLink), netip.AddrFrom4([4]byte{127, 0, 0, 1}))
 }
 
-// addrOn returns the first IPv4 address on a kind of link that is not in 192.168, else the last
+// addrOn returns the first IPv4 address on a kind of link that is not in 192.168, else the last, and no extra one
 // (org.apache.rocketmq.common.utils.NetworkUtil.getLocalAddress).
 func addrOn(own []hostAddr, kind link) (ip netip.Addr) {
 	for _, a := range own {
-		if a.link != kind || !a.ip.Is4() {
+		if a.link != kind || !a.ip.Is4() || a.extra {
 			continue
 		}
 		if ip = a.ip; !strings.HasPrefix(ip.String(), "192.168.") {

@@ -71,7 +71,8 @@ func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	format := expfmt.NegotiateAccept(r.Header, expfmt.DefaultAcceptedFormats()...)
+	// In protobuf a family is one message, which would have to be in memory whole. Every agent reads text.
+	format := expfmt.NewFormat(expfmt.TypeTextPlain)
 	w.Header().Set("Content-Type", string(format))
 	var out io.Writer = w
 	if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
@@ -183,7 +184,7 @@ func (g *gathered) write(w io.Writer, format expfmt.Format, common prometheus.La
 			if err := expfmt.NewEncoder(&text, format).Encode(part); err != nil {
 				return err
 			}
-			for i > 0 && format.FormatType() != expfmt.TypeProtoDelim && bytes.HasPrefix(text.Bytes(), []byte("# ")) {
+			for i > 0 && bytes.HasPrefix(text.Bytes(), []byte("# ")) {
 				_, _ = text.ReadBytes('\n') // HELP and TYPE must not come twice
 			}
 			if _, err := text.WriteTo(w); err != nil {

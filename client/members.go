@@ -48,7 +48,8 @@ func (c *cursor) eachMember(places []pulledRecord, r *message.Record, f func(*Me
 		n++
 	}
 	places = places[:n]
-	b, m := &c.batch, &c.m
+	b := &c.batch
+	m := &c.m
 	compressed := r.SysFlag.Has(message.FlagCompressed)
 	if !compressed {
 		b.Resume(r, int(places[0].offset-r.QueueOffset), int(places[n-1].offset-r.QueueOffset), places[0].mark)

@@ -87,7 +87,8 @@ func (a *async) startNow() bool {
 	a.s.written = a.batch.began.at
 	a.p.encode(a.s, addr, a.batch.wireRoom)
 	h := a.p.header(a.s, q)
-	code, bodyBytes := a.s.code(), len(a.s.body)
+	code := a.s.code()
+	bodyBytes := len(a.s.body)
 	a.batch.ranges[0] = a.s.body
 	a.call = remoting.Call{
 		Timeout: min(a.p.opt.AttemptTimeout, a.deadline.Sub(a.s.written)),

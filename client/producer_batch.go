@@ -121,7 +121,8 @@ func (b *batch) Release() {
 		if b.wire != nil {
 			buffers.Put(b.wire)
 		}
-		b.items, b.wire = nil, nil
+		b.items = nil
+		b.wire = nil
 		b.ranges[0], b.send.body, b.send.batch.items = nil, nil, nil
 		b.unref()
 	}
@@ -288,7 +289,8 @@ func (b *batch) callBack() {
 			to.callback(nil, b.err)
 		default:
 			if i >= first+len(results) {
-				first, results = i, b.results(i, min(resultsAtOnce, len(b.parts)-i))
+				first = i
+				results = b.results(i, min(resultsAtOnce, len(b.parts)-i))
 			}
 			to.callback(&results[i-first], b.err)
 		}

@@ -36,7 +36,9 @@ func (p *Producer) encode(s *sending, addr string, room func(n int) []byte) {
 		return
 	}
 	s.compact = p.compactFor(s, addr)
-	s.body, s.sysFlag, s.props = b.items, b.sysFlag, nil
+	s.body = b.items
+	s.sysFlag = b.sysFlag
+	s.props = nil
 	if !s.compact {
 		s.body = b.appendFull(room(len(b.items) + b.count*p.c.keys.added))
 		if b.keys.NoWait {
@@ -49,7 +51,8 @@ func (p *Producer) encode(s *sending, addr string, room func(n int) []byte) {
 	if p.opt.CompressBatches && b.count >= minCompressed {
 		flag := codec.CompressedFlag(p.opt.Compression, 0)
 		if frames, ok := message.AppendFrames(room(len(b.items)), b.items, message.SysFlag(flag)); ok && len(frames) < len(b.items) {
-			s.body, s.sysFlag = frames, flag
+			s.body = frames
+			s.sysFlag = flag
 		}
 	}
 }

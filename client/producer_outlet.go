@@ -240,7 +240,7 @@ const (
 	maxUnbookedBytes = 8 << 10
 )
 
-// unbooked is what a lane has yet to add to the counts of an outlet.
+// unbooked has the counts that a lane has yet to add to an outlet.
 type unbooked struct {
 	outlet       *outlet
 	bytes, sends int64
@@ -250,6 +250,7 @@ func (u *unbooked) book() {
 	if u.bytes > 0 {
 		u.outlet.queued.Add(u.bytes)
 		u.outlet.sends.Add(u.sends)
-		u.bytes, u.sends = 0, 0
+		u.bytes = 0
+		u.sends = 0
 	}
 }

@@ -81,7 +81,7 @@ func verifyPulled(body []byte, q MessageQueue, from int64, sub *subscription) (p
 // messageBytes is the memory of a message beside its record.
 const messageBytes = int(unsafe.Sizeof(MessageExt{}))
 
-// cursor is one message that stands for the records of a response in turn.
+// cursor is one message that presents the records of a response in turn.
 type cursor struct {
 	m          MessageExt
 	keep       bool // copies of m must stay valid
@@ -106,7 +106,8 @@ func (c *cursor) release() {
 // eachOfRecord calls f with the message at place i of p, and with the following ones that share its record or are its siblings. It
 // returns their number, and the memory that their decompression has taken.
 func (c *cursor) eachOfRecord(p *pulled, i int, f func(*MessageExt)) (n, bodyBytes int) {
-	places, m := p.records[i:], &c.m
+	places := p.records[i:]
+	m := &c.m
 	var r message.Record
 	b := p.body[places[0].at:][:places[0].size]
 	_ = message.ParseRecord(b, &r) // verifyPulled has parsed it before
@@ -124,7 +125,8 @@ func (c *cursor) eachOfRecord(p *pulled, i int, f func(*MessageExt)) (n, bodyByt
 		m.Body, m.Properties = message.Sibling(b).Parts(&r)
 		m.QueueOffset++
 		m.CommitLogOffset += int64(m.StoreBytes)
-		m.StoreBytes, m.raw = len(b), b
+		m.StoreBytes = len(b)
+		m.raw = b
 		f(m)
 	}
 	return n, bodyBytes
@@ -160,7 +162,8 @@ func (p *pulled) unpack(room int, next int64) int64 {
 	keep := keeper(&p.unpacked, len(p.records))
 	for i := 0; i < len(p.records); i = len(p.unpacked) {
 		if i > 0 && p.memory > room {
-			next, p.records = p.records[i].offset, p.records[:i]
+			next = p.records[i].offset
+			p.records = p.records[:i]
 			break
 		}
 		_, bodyBytes := c.eachOfRecord(p, i, keep)

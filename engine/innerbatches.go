@@ -76,7 +76,8 @@ func (d *dispatcher) addInnerBatch(pos int64, r *message.Record) {
 
 	it := &d.batch[0]
 	d.queues.Set(it, nil, pos, r, nil)
-	it.Tags, it.More = d.tags[0], d.tags[1:]
+	it.Tags = d.tags[0]
+	it.More = d.tags[1:]
 	d.keys[0] = keyindex.Keys{}
 	if readable {
 		d.keys[0] = keyindex.OfBatch(&it.Rec, b)

@@ -86,7 +86,7 @@ func (r *ReadResult) admit(n int) {
 	}
 }
 
-// Count returns the number of messages. It is that of the records, except with ReadQuery.WholeBatches.
+// Count returns the number of messages. It equals the number of records, except with ReadQuery.WholeBatches.
 func (r *ReadResult) Count() int {
 	return len(r.pieces) + r.members
 }
@@ -559,7 +559,8 @@ func (s *Store) Scan(ctx context.Context, pos int64, f func(pos int64, rec *mess
 	defer reader.Close()
 
 	// A scan can end and begin inside an inner batch.
-	start, stop := pos, int64(-1)
+	start := pos
+	stop := int64(-1)
 	if s.HasInnerBatches() {
 		_, _ = s.withBatchAt(pos, func(_ *message.InnerBatch, i int) { start -= int64(i) }) // the walk meets the same error
 	}

@@ -11,7 +11,7 @@ import (
 	"rmq/message"
 )
 
-// This file splits inner batches, so that no reader of a store has to know them.
+// This file splits inner batches, so that no reader of a store has to handle them.
 
 // batchReader keeps the items of the compressed batch that it has read last.
 type batchReader struct {

@@ -38,7 +38,8 @@ func (b *CheckedBatch) CheckWithKeys(outer *Message, items []byte, keys BatchKey
 	if !b.begin(outer, keys) {
 		return false
 	}
-	sizes, total := b.sizes, int64(0)
+	sizes := b.sizes
+	total := int64(0)
 	var known knownProperties
 	var beside int // bytes of a record beside its body
 	for rest := items; len(rest) > 0; {

@@ -129,7 +129,8 @@ func (b *InnerBatch) Mark(i int) int32 { return b.starts[i-b.first] }
 // Resume is Open for the members from first to last of an uncompressed record that was open before. mark is that of the first.
 func (b *InnerBatch) Resume(r *Record, first, last int, mark int32) {
 	b.openHead(r)
-	b.items, b.first = r.Body, first
+	b.items = r.Body
+	b.first = first
 	for range last - first + 1 {
 		b.starts = append(b.starts, mark)
 		mark += int32(RecordSize(b.items[mark:]))
@@ -147,7 +148,8 @@ func (b *InnerBatch) Close() {
 func (b *InnerBatch) openHead(r *Record) {
 	b.rec = *r
 	b.count = r.Count()
-	b.starts, b.first = b.starts[:0], 0
+	b.starts = b.starts[:0]
+	b.first = 0
 	b.keys = BatchKeys{}
 	b.shared = b.shared[:0]
 	r.Properties.Each(func(name, value []byte) bool {
@@ -380,7 +382,8 @@ func FindInnerBatches(log []byte, start, pos int64) iter.Seq[int64] {
 			if found < 0 || start+int64(at) > pos || at+InnerHeadBytes > len(log) {
 				return
 			}
-			head, own := log[at:], start+int64(at)
+			head := log[at:]
+			own := start + int64(at)
 			covers := own+int64(RecordSize(head)) > pos
 			if covers && IsRecord(head) && IsInnerBatch(head) && int64(be.Uint64(head[offPhysical:])) == own && !yield(own) {
 				return

@@ -47,7 +47,9 @@ func (b *CheckedBatch) Pack(outer *Message, items, frames []byte, keys BatchKeys
 			if complaint != "" || unpacked > MaxFrameBytes {
 				return false
 			}
-			limit, frame, frames = int(unpacked), body, frames[size:]
+			limit = int(unpacked)
+			frame = body
+			frames = frames[size:]
 		}
 
 		p := pack{bare: keys.First != nil}
@@ -72,7 +74,8 @@ func (b *CheckedBatch) Pack(outer *Message, items, frames []byte, keys BatchKeys
 				at += n * size
 			}
 		}
-		p.body, items = items[:at], items[at:]
+		p.body = items[:at]
+		items = items[at:]
 		if frame != nil {
 			if at != limit {
 				return false
@@ -145,7 +148,8 @@ func (b *CheckedBatch) putPacked(dst []byte, queueOffset, pos, storeMillis int64
 
 // appendPack appends record i, which begins with this message of the batch.
 func (b *CheckedBatch) appendPack(dst []byte, i, first int) []byte {
-	p, headLen := &b.packs[i], b.form.headLen
+	p := &b.packs[i]
+	headLen := b.form.headLen
 	start := len(dst)
 	dst = append(append(append(dst, b.form.head[:headLen]...), p.body...), b.topic...)
 	dst = append(dst, 0, 0)
@@ -240,7 +244,8 @@ func UnpackFrames(items, frames []byte, flag SysFlag) error {
 		if err != nil {
 			return &BatchError{Item: i, Err: err}
 		}
-		items, frames = items[unpacked:], frames[size:]
+		items = items[unpacked:]
+		frames = frames[size:]
 	}
 	return nil
 }

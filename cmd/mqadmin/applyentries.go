@@ -78,7 +78,7 @@ func (d *declared) applyGroups(ctx context.Context, t *tool, addr string) error 
 	return nil
 }
 
-// applyTopics gives the broker at addr the declared topics. here is what it had before, and all what each broker had.
+// applyTopics gives the broker at addr the declared topics. here has its topics before, and all those of each broker.
 func (d *declared) applyTopics(ctx context.Context, t *tool, addr string, here *metadata, all []metadata) error {
 	has, err := t.admin.TopicConfigs(ctx, addr)
 	if err != nil {

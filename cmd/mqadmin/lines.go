@@ -34,14 +34,16 @@ type sentLines struct {
 // sendLines sends each line of a file as the body of a message like m. All go to one queue, because only a queue has an order.
 func sendLines(ctx context.Context, t *tool, p *client.Producer, file string, m *client.Message, choose client.QueueSelector) (any, error) {
 	// A pipe carries bytes. A file is text as an editor saves it, perhaps with CR LF or a byte order mark.
-	in, split := t.in, splitAtLF
+	in := t.in
+	split := splitAtLF
 	if file != "-" {
 		f, err := os.Open(file)
 		if err != nil {
 			return nil, usage("--lines: %v", err)
 		}
 		defer func() { _ = f.Close() }() // only read
-		in, split = transform.NewReader(f, unicode.BOMOverride(transform.Nop)), bufio.ScanLines
+		in = transform.NewReader(f, unicode.BOMOverride(transform.Nop))
+		split = bufio.ScanLines
 	}
 	queues, err := p.Queues(ctx, m.Topic)
 	if err != nil {
@@ -87,7 +89,14 @@ type lineSender struct {
 	err    error
 }
 
-func (s *lineSender) send(ctx context.Context, p *client.Producer, in io.Reader, split bufio.SplitFunc, m *client.Message, to client.SendOption) {
+func (s *lineSender) send(
+	ctx context.Context,
+	p *client.Producer,
+	in io.Reader,
+	split bufio.SplitFunc,
+	m *client.Message,
+	to client.SendOption,
+) {
 	defer s.stop()
 	lines := bufio.NewScanner(in)
 	lines.Buffer(make([]byte, 256<<10), maxLineBytes+len("\r\n"))
@@ -124,7 +133,8 @@ func (s *lineSender) end(line int64, stored bool, err error) {
 		s.Stored++
 	}
 	if err != nil && (s.err == nil || line < s.failed) {
-		s.failed, s.err = line, err
+		s.failed = line
+		s.err = err
 		s.stop()
 	}
 }

@@ -92,7 +92,8 @@ func runSelf(line []string, stdout, stderr io.Writer) error {
 		return err
 	}
 	child := exec.Command(self, line...) //nolint:noctx // it must write its report after an interrupt
-	child.Stdout, child.Stderr = stdout, stderr
+	child.Stdout = stdout
+	child.Stderr = stderr
 	child.SysProcAttr = host.Dependent()
 	err = child.Run()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() > 0 {
@@ -102,7 +103,7 @@ func runSelf(line []string, stdout, stderr io.Writer) error {
 }
 
 var (
-	// localFlags say where a run writes, and are not repeated.
+	// localFlags name the places to which a run writes, and are not repeated.
 	localFlags = []string{"out", "dir", "resume", "add", "cpuprofile", "page", "overview", "keep"}
 	// reaching matches the flags that start a program, reach another machine, or read keys.
 	reaching = regexp.MustCompile(`--(broker|against|(load-)?hosts|grpc-endpoint|[a-z-]*(target|tls|access|secret|java)[a-z-]*)([= ]|$)|exec:|--dir`)

@@ -29,7 +29,8 @@ func keepForFlag(fl *pflag.FlagSet, to *time.Duration) {
 	parse := func(text string) (time.Duration, error) {
 		unit := time.Duration(1)
 		if days, ok := strings.CutSuffix(text, "d"); ok {
-			text, unit = days+"h", 24
+			text = days + "h"
+			unit = 24
 		}
 		d, err := time.ParseDuration(text)
 		if err != nil || d < 0 || d > math.MaxInt64/unit {

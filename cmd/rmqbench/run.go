@@ -291,7 +291,8 @@ func (f *runFlags) measure(ctx context.Context, p harness.Plan, stdout, stderr i
 		return nil, errors.Join(noRoom, f.finishReport(st, r, stdout, stderr))
 	case err != nil:
 		err = fmt.Errorf("%w (what was measured is in %s, marked incomplete)", err, st.Dir())
-		if errors.As(err, new(*harness.TargetError)) && !errors.As(err, new(*harness.UsageError)) && running.StopIn(err.Error()) == "" && keptPromises(run) == nil {
+		if errors.As(err, new(*harness.TargetError)) && !errors.As(err, new(*harness.UsageError)) &&
+			running.StopIn(err.Error()) == "" && keptPromises(run) == nil {
 			err = &exitError{exitUndecided, err}
 		}
 		return nil, err

@@ -468,6 +468,12 @@ func (s *Store) loadForeign() error {
 	})
 }
 
+// hasQueue reports whether r has an ordinary queue. Apache keeps the queues of its inner batches elsewhere, so a batch
+// that has one is ours, even in a store that has lost its manifest.
+func (s *Store) hasQueue(r *message.Record) bool {
+	return slices.ContainsFunc(s.queues, func(q *queueFiles) bool { return q.id == r.QueueID && q.topic == string(r.Topic) })
+}
+
 // RefuseForeign returns an error if the store has queues of a kind that the engine does not maintain.
 func (s *Store) RefuseForeign() error {
 	return layout.RefuseForeign(s.shape())

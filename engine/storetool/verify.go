@@ -152,7 +152,7 @@ func (v *verifier) record(pos int64, raw []byte, r *message.Record) error {
 
 	// Only a record that takes a place in an ordinary queue has an entry to compare.
 	switch {
-	case r.SysFlag.InnerBatch() && s.manifest == nil && !s.oursLast:
+	case r.SysFlag.InnerBatch() && s.manifest == nil && !s.oursLast && !s.hasQueue(r):
 		v.at(Note, kindForeign, pos, "an inner batch of Apache, whose queue is not checked")
 	case r.SysFlag.ConsumesOffset() && !nameable(r.Topic, r.QueueID):
 		v.at(Note, kindRecord, pos, "no directory can be named for queue %q/%d: the record is in no queue",

@@ -56,7 +56,7 @@ func TestFifthMode(t *testing.T) {
 		// The run describes the mode, so the report needs no broker.
 		out, err = run(t, dir, rmqbench, "report", "--details", "run")
 		require.NoError(t, err, out)
-		require.Regexp(t, `(?s)1 node .* D1a.*async slave .* D2.*sync slave .* D3.*raft, 3 nodes .* D4.*chain of 3 +[0-9.]+ k? +D4`, out)
+		require.Regexp(t, `Page cache, majority \(async flush, raft, 3 nodes; async flush, chain of 3\)`, out)
 
 		store, err := results.Open(filepath.Join(dir, "run"))
 		require.NoError(t, err)

@@ -54,7 +54,8 @@ func MemberTags(dst []int64, b *message.InnerBatch, readable bool) []int64 {
 	for i := range b.Len() {
 		_, _, own := b.Item(i)
 		if tags := own.Get(message.PropTags); string(tags) != string(last) {
-			last, hash = tags, message.TagHash(tags)
+			last = tags
+			hash = message.TagHash(tags)
 		}
 		dst = append(dst, hash)
 	}
@@ -67,7 +68,8 @@ func (t *Table) claimOf(pos int64, r *message.Record) *queueClaim {
 	if r.SysFlag.InnerBatch() {
 		var b message.InnerBatch
 		tags := MemberTags(nil, &b, b.Skim(r) == nil)
-		c.entry.TagsHash, c.more = tags[0], tags[1:]
+		c.entry.TagsHash = tags[0]
+		c.more = tags[1:]
 	}
 	return c
 }

@@ -17,7 +17,8 @@ import (
 // RestoreSegments gives a log with replicas the files that it should have, in their full length, before they are
 // opened. It notes the ranges that were missing: they are zeros now, and are repaired like any other corruption.
 func (h *Healer) RestoreSegments(ld *Opening) error {
-	o, state := &h.o, cmp.Or(ld.State, ld.Former)
+	o := &h.o
+	state := cmp.Or(ld.State, ld.Former)
 	entries, err := disk.ReadDirOrNone(o.FS, o.CommitLogDir)
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@
 //	descriptors_*  the descriptors that connections do not get
 //	file_*         opening, locking and identifying files; free space
 //	process_*      signals, children, and whether a process runs
+//	statfs_*       the unit in which a file system counts its space
 //	machine_*      memory, boot id and clocks
 //	monotonic      the origin of the monotonic clock
 //	socket_*       the unsent and the acknowledged bytes of a connection

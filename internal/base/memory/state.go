@@ -12,7 +12,7 @@ type kind int
 
 const (
 	name      kind = iota // lasts until it is deleted
-	place                 // the same, but is what a consumer of an existing topic needs, so it is rejected later
+	place                 // the same, but a consumer of an existing topic needs it, so it is rejected later
 	client                // lasts while a client is connected
 	statistic             // is dropped when other state needs the memory
 )

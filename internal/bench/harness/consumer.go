@@ -74,10 +74,11 @@ func (c *consumer) take(body []byte) {
 
 	// The rate counts messages by their arrival, the latency by their due time.
 	due := ledger.DueOf(body) - c.p.clock.mono
-	// Under a deep window one message in timedEvery stands for the latency of them all.
+	// Under a deep window one message in timedEvery gives the latency of them all.
 	weight := int64(0)
 	if c.untimed++; c.untimed == timedEvery || !c.bursts {
-		weight, c.untimed = c.untimed, 0
+		weight = c.untimed
+		c.untimed = 0
 		c.now = c.p.clock.now()
 	}
 	now := c.now

@@ -119,8 +119,10 @@ func (n *neighbourProcess) run(ctx context.Context, w *worker) error {
 	if err != nil {
 		return n.failure(err)
 	}
-	w.n, w.rec.counts = r.Sent, r.Counts
-	w.rec.resp, w.rec.pacing = hists[0].H, hists[1].H
+	w.n = r.Sent
+	w.rec.counts = r.Counts
+	w.rec.resp = hists[0].H
+	w.rec.pacing = hists[1].H
 	for _, seq := range r.Acked {
 		w.ackedSeqs.Add(seq)
 	}
@@ -129,7 +131,8 @@ func (n *neighbourProcess) run(ctx context.Context, w *worker) error {
 
 // ServeNeighbour is the process of a low-rate producer. It ends with its load, or with its input.
 func ServeNeighbour(ctx context.Context, in io.Reader, out io.Writer, drivers map[string]Driver) error {
-	lines, reports := json.NewDecoder(in), json.NewEncoder(out)
+	lines := json.NewDecoder(in)
+	reports := json.NewEncoder(out)
 	var o neighbourOrder
 	if err := lines.Decode(&o); err != nil {
 		return err

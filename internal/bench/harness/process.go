@@ -41,7 +41,8 @@ func (c *Counters) AddProcess(pid int) {
 // AddNode is AddProcess for a process that stores messages, whose share of the bill is shown.
 func (c *Counters) AddNode(name string, pid int) {
 	value := func(n *int64) int64 { return *cmp.Or(n, new(int64)) }
-	cpu, memory := value(c.CPUNanos), value(c.RSSAnonBytes)
+	cpu := value(c.CPUNanos)
+	memory := value(c.RSSAnonBytes)
 	c.AddProcess(pid)
 	if c.CPUNanos != nil {
 		c.Nodes = append(c.Nodes, results.NodeUse{Name: name, CPUS: seconds(*c.CPUNanos - cpu), MemoryBytes: value(c.RSSAnonBytes) - memory})

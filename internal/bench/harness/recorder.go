@@ -212,7 +212,8 @@ func (r *recorder) add(o *Op, worker int) { r.addEqual(o, 1, worker) }
 
 // addRun records the first completed message, and those after it that have the same times. It returns their number.
 func (r *recorder) addRun(done []*Op, worker int) int {
-	o, n := done[0], 1
+	o := done[0]
+	n := 1
 	plain := func(o *Op) bool { return o.Err == nil && !o.timed && !o.held }
 	// The slowest messages are listed one by one, and a fault or an objective looks at each.
 	if plain(o) && !r.open && !r.amongWorst(o.acked-o.due) && r.win.allowance == nil {

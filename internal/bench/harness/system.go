@@ -32,10 +32,12 @@ func hostCPU() (busy, steal *float64) {
 	if runtime.NumCPU() >= len(stat.CPU) {
 		return busyAndSteal(stat.CPUTotal)
 	}
-	busy, steal = new(0.0), new(0.0)
+	busy = new(0.0)
+	steal = new(0.0)
 	for _, core := range cpuquota.Cores() {
 		b, s := busyAndSteal(stat.CPU[int64(core)])
-		busy, steal = sum(busy, b), sum(steal, s)
+		busy = sum(busy, b)
+		steal = sum(steal, s)
 	}
 	return busy, steal
 }

@@ -119,7 +119,8 @@ func settingsOf(text []byte) ([]configRow, error) {
 		for _, s := range settings {
 			all = append(all, configRow{s, live})
 		}
-		from, live = "", false
+		from = ""
+		live = false
 	}
 
 	// Keys that were set come first.

@@ -53,7 +53,8 @@ func nextBatch(all []*v2.Message, lane []int, bytes int) []*v2.Message {
 	for _, i := range lane {
 		m := all[i]
 		bytes -= proto.Size(m) + addedBytes
-		if len(batch) > 0 && (bytes < 0 || !isBatchable(m) || !isBatchable(batch[0]) || kindOf(m.SystemProperties) != kindOf(batch[0].SystemProperties)) {
+		if len(batch) > 0 && (bytes < 0 || !isBatchable(m) || !isBatchable(batch[0]) ||
+			kindOf(m.SystemProperties) != kindOf(batch[0].SystemProperties)) {
 			break
 		}
 		batch = append(batch, m)

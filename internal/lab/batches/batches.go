@@ -94,7 +94,8 @@ func (b *Batch) Request(req *codec.Command) *codec.Command {
 	}
 	set("m", "true")
 	set("f", fmt.Sprint(int32(b.Form.sysFlag())))
-	req.Code, req.Body = int32(codec.RequestSendBatchMessage), b.items
+	req.Code = int32(codec.RequestSendBatchMessage)
+	req.Body = b.items
 	if b.Form != Full {
 		req.Code = int32(codec.RequestSendCompact)
 		set("i", string(b.keys().AppendProperties(nil, 0, nil)))

@@ -23,7 +23,8 @@ func (r *Renderer) billBlock(detailed bool) *page.Block {
 	if !detailed && !killed && r.keepFor == 0 && !r.comparesSystems() {
 		return b
 	}
-	disk, nodes := &page.Table{}, &page.Table{}
+	disk := &page.Table{}
+	nodes := &page.Table{}
 	for _, v := range r.ran() {
 		s := v.latencies() // at a given rate, clients batch as they would in use
 		if !v.Cell.FixedRate() {

@@ -147,7 +147,8 @@ func (r *Renderer) findings(detailed bool) page.List {
 func (r *Renderer) addSpeed(doc, verdicts *page.Block, f page.Form, detailed bool) {
 	figures := page.Group("", r.headline(f, detailed), r.trafficBlock(f, detailed), r.steadyBlock(f))
 	// A run of builds or systems asks for the winner, and one of modes for advice.
-	answer, rest := r.choiceTables(), verdicts
+	answer := r.choiceTables()
+	rest := verdicts
 	if slices.Contains(r.varying, results.FactorBroker) || r.comparesSystems() && f == page.ForHTML {
 		answer, rest = rest, answer
 	}

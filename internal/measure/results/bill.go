@@ -36,7 +36,7 @@ type NodeUse struct {
 	MemoryBytes int64   `json:"memory_bytes"` // at most, without the page cache
 }
 
-// Space is what the files of all nodes take, for all messages that they hold. Rounds on one store share it.
+// Space is the size of the files of all nodes, for all messages that they hold. Rounds on one store share it.
 type Space struct {
 	Taken
 	StoredBytes int64 `json:"stored_bytes"`
@@ -76,12 +76,14 @@ func billMetrics() []Metric {
 			within(bill, func(b *Bill) float64 { return counter(b.ReadBytes) / float64(b.BodyBytes) })),
 		cost(MetricNodeStored, "node_stored_bytes_per_msg", "space per message on a node", "B",
 			within(space, func(s *Space) float64 { return float64(s.StoredBytes) / float64(s.Messages) / float64(s.Nodes) })),
-		cost(MetricStoredTotal, "stored_bytes", "space of all messages", "B", within(space, func(s *Space) float64 { return float64(s.StoredBytes) })),
+		cost(MetricStoredTotal, "stored_bytes", "space of all messages", "B",
+			within(space, func(s *Space) float64 { return float64(s.StoredBytes) })),
 		cost("reserved", "reserved_bytes", "reserved space", "B", within(space, func(s *Space) float64 { return float64(s.ReservedBytes) })),
 		cost("node-cpu", "node_cpu_us_per_msg", "CPU per message of the busiest node", "us", busiest((*Bill).cpuUS)),
 		cost("node-memory", "node_memory_bytes", "memory of the largest node", "B",
 			busiest(func(_ *Bill, n NodeUse) float64 { return float64(n.MemoryBytes) })),
-		cost(MetricReplayed, "replayed_bytes", "log replayed after kill -9", "B", within(bill, func(b *Bill) float64 { return counter(b.ReplayedBytes) })),
+		cost(MetricReplayed, "replayed_bytes", "log replayed after kill -9", "B",
+			within(bill, func(b *Bill) float64 { return counter(b.ReplayedBytes) })),
 	}
 }
 

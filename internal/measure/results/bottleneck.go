@@ -30,7 +30,8 @@ func attribute(c Cell, r *Result, env *Env, l Limits) (Bottleneck, string) {
 	if env != nil && len(r.Hosts) == 0 {
 		e.capacity = float64(env.Host.CPUs) * r.spanS()
 	}
-	// After a quota, which stops both, the generator comes first: if it cannot offer more, the result shows nothing about the limits of the target.
+	// After a quota, which stops both, the generator comes first: if it cannot offer more, the result shows nothing about the
+	// limits of the target.
 	for _, shows := range []func() (Bottleneck, string){e.quota, e.generator, e.link, e.probed, e.hosts, e.cpu, e.linger, e.roundTrip, e.replica, e.window} {
 		if b, why := shows(); b != "" {
 			return b, why

@@ -40,7 +40,7 @@ func ReadBodies(path string, size int) (bodies [][]byte, err error) {
 	return bodies, nil
 }
 
-// HasLines reports whether the name of a file is that of JSON lines.
+// HasLines reports whether the name of a file marks it as JSON lines.
 func HasLines(path string) bool {
 	ext := strings.ToLower(filepath.Ext(path))
 	return ext == ".jsonl" || ext == ".ndjson"

@@ -75,7 +75,8 @@ func (t *table) pickValues() error {
 		t.values[column] = t.fields[c.place]
 	}
 	// A time of day has at most two digits before its colon.
-	day, clock := &t.header.day, t.values[colTime]
+	day := &t.header.day
+	clock := t.values[colTime]
 	if colon := bytes.IndexByte(clock, ':'); day.rank != unrelated && day.place < len(t.fields) && 0 < colon && colon <= 2 &&
 		day.place != t.header.columns[colTime].place && len(t.fields[day.place]) > 0 {
 		t.moment = append(append(append(t.moment[:0], t.fields[day.place]...), ' '), clock...)

@@ -181,7 +181,8 @@ func AppendSendRequest(
 ) []byte {
 	e := encoder{dst: dst, ser: s}
 	e.begin(int32(code), opaque, flag, "")
-	letters := code == RequestSendMessageV2 || code == RequestSendBatchMessage || code == RequestSendCompact || code == RequestSendReplyMessageV2
+	letters := code == RequestSendMessageV2 || code == RequestSendBatchMessage ||
+		code == RequestSendCompact || code == RequestSendReplyMessageV2
 	for i := range sendWritten {
 		f := &sendFields[i]
 		key := f.name

@@ -35,7 +35,7 @@ type Open struct {
 	Repl    string `json:"repl"`    // none, async, sync, raft
 	Queues  int    `json:"queues"`  // of each topic
 	Linger  string `json:"linger"`  // how long to wait for more messages to send together: 0s, 5ms
-	// Compression is that of whole batches: lz4 or zstd; "": none.
+	// Compression applies to whole batches: lz4 or zstd; "": none.
 	Compression string `json:"compression,omitempty"`
 }
 

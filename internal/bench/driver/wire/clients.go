@@ -201,7 +201,8 @@ func (n *clients) Send(ops []*harness.Op) {
 		if n.replayed != nil {
 			options = n.replayed[op.Slot].options
 		}
-		producer, done := n.producers[uint32(lane)%uint32(len(n.producers))], n.done[op.Slot]
+		producer := n.producers[uint32(lane)%uint32(len(n.producers))]
+		done := n.done[op.Slot]
 		if err := producer.Submit(n.s.ctx, n.content(op, i), done, options...); err != nil {
 			done(product.Receipt{}, err)
 		}

@@ -15,7 +15,7 @@ import (
 	"rmq/remoting/protocol"
 )
 
-// probeTimeout is that of Apache's clients.
+// probeTimeout is the same as in Apache's clients.
 const probeTimeout = 3 * time.Second
 
 // otherClients returns the kinds of clients that time an outage beside the Go client.

@@ -28,7 +28,8 @@ func (t *touchedOffsets) add(g *GroupOffsets) {
 func (t *touchedOffsets) take() (list []*GroupOffsets, complete bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	list, t.list = t.list, nil
+	list = t.list
+	t.list = nil
 	for _, g := range list {
 		g.touched.Store(false)
 	}

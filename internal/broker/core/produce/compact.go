@@ -12,7 +12,7 @@ import (
 	"rmq/remoting/protocol"
 )
 
-// compactBatch has the parts of a [codec.RequestSendCompact] beside its items. The zero value stands for any other send.
+// compactBatch has the parts of a [codec.RequestSendCompact] beside its items. It is zero for any other send.
 type compactBatch struct {
 	on      bool
 	keys    message.BatchKeys // they alias the request, as frames does
@@ -42,7 +42,8 @@ func (svc *Service) openCompact(op *sendOp, req *codec.Command, h *codec.SendHea
 		return nil
 	}
 	illegal := func(what string) *reject.Error { return notEncoded(&message.BatchError{Item: -1, What: what}) }
-	c, d := &op.compact, &op.draft
+	c := &op.compact
+	d := &op.draft
 	sent := message.Properties(h.Properties)
 	c.on = true
 	c.keys = message.BatchKeys{First: sent.Get(message.PropUniqKey), NoWait: string(sent.Get(message.PropWait)) == "false"}
@@ -69,7 +70,8 @@ func (svc *Service) openCompact(op *sendOp, req *codec.Command, h *codec.SendHea
 		return no
 	}
 	c.items = buffers.Get(int(size))
-	c.frames, c.sysFlag = d.Body, d.SysFlag
+	c.frames = d.Body
+	c.sysFlag = d.SysFlag
 	d.Body = *c.items
 	d.SysFlag &^= message.FlagCompressed | d.SysFlag.Compression()
 	return notEncoded(message.UnpackFrames(d.Body, c.frames, c.sysFlag))
@@ -83,7 +85,8 @@ func (op *sendOp) setIDs() {
 	sizes := room[:0]
 	packed := false
 	if op.Batch != nil {
-		sizes, packed = op.Batch.Sizes(), op.Batch.Packed()
+		sizes = op.Batch.Sizes()
+		packed = op.Batch.Packed()
 	} else {
 		for rec := op.Record; len(rec) > 0; rec = rec[sizes[len(sizes)-1]:] {
 			sizes = append(sizes, int32(message.RecordSize(rec)))
@@ -91,7 +94,8 @@ func (op *sendOp) setIDs() {
 		packed = message.IsInnerBatch(op.Record)
 	}
 
-	ids, members := op.ids[:0], op.compact.members[:0]
+	ids := op.ids[:0]
+	members := op.compact.members[:0]
 	if !packed || op.compact.on {
 		ids = message.AppendIDs(ids, id, sizes)
 	}
@@ -109,8 +113,10 @@ func (op *sendOp) setIDs() {
 		}
 		id.Pos += int64(sizes[i])
 	}
-	op.ids, op.compact.members = ids, members
-	op.resp.MsgID, op.resp.Members = ids, members
+	op.ids = ids
+	op.compact.members = members
+	op.resp.MsgID = ids
+	op.resp.Members = members
 }
 
 // separate prepares a list for its next element.

@@ -26,7 +26,8 @@ const (
 
 // checkBatch sets op.Batch if the store can make the records of the draft by itself, and op.Record for other inner batches.
 func (svc *Service) checkBatch(op *sendOp, topic *protocol.TopicConfig) {
-	d, c := &op.draft, &op.compact
+	d := &op.draft
+	c := &op.compact
 	forwarded := op.from != &op.cs.own // it may wait for its turn beyond the life of the request
 	direct := svc.store.TakesBatches && !forwarded && len(d.Body) >= directBytes && topic.MessageType() != protocol.TypeLite
 	packs := metadata.StoresBatches(topic) && (c.frames != nil || worthPacking(d)) && svc.replicasReadBatches()

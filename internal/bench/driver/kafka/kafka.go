@@ -298,6 +298,8 @@ func (k *client) Unbatched(context.Context) (peer.Producer, error) {
 	return k.connect(0)
 }
 
+const retryBackoff = 100 * time.Millisecond
+
 func (k *client) connect(linger time.Duration, more ...kgo.Opt) (peer.Producer, error) {
 	options := []kgo.Opt{
 		kgo.SeedBrokers(k.seeds...),
@@ -305,6 +307,9 @@ func (k *client) connect(linger time.Duration, more ...kgo.Opt) (peer.Producer, 
 		kgo.ProducerLinger(linger),
 		kgo.ProducerBatchCompression(codecs[compression(k.cell)]),
 		kgo.MaxBufferedRecords(1 << 16),
+		// The waits of Kafka's own producer, retry.backoff.ms and its maximum. This library's are up to 5 s, and would slow a failover.
+		kgo.MetadataMinAge(retryBackoff),
+		kgo.RetryBackoffFn(func(tries int) time.Duration { return min(retryBackoff<<min(max(tries-1, 0), 4), time.Second) }),
 	}
 	if size := k.cell.Bytes(factorBatchSize); size > 0 {
 		options = append(options, kgo.ProducerBatchMaxBytes(int32(size)))

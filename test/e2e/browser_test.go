@@ -45,6 +45,8 @@ func startBrowser(t *testing.T) *browser {
 	args := []string{
 		"--headless", "--remote-debugging-pipe", "--user-data-dir=" + t.TempDir(), "--disable-gpu", "--disable-quic", "--no-first-run",
 		"--disable-background-networking", "--disable-component-update", "--disable-sync", "--hide-scrollbars",
+		// A name that is no secure origin, as that of another host.
+		"--no-proxy-server", "--host-resolver-rules=MAP console.test 127.0.0.1",
 	}
 	if os.Geteuid() == 0 {
 		args = append(args, "--no-sandbox") // it does not start as root with one

@@ -9,6 +9,7 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -26,13 +27,19 @@ import (
 type front struct {
 	url  string
 	back atomic.Pointer[url.URL]
+	far  atomic.Bool // its browsers count as those of another host
 }
 
 func startFront(t *testing.T, v *visitor) *front {
 	f := &front{}
 	f.serve(t, v.url)
 	s := httptest.NewServer(&httputil.ReverseProxy{
-		Rewrite:  func(r *httputil.ProxyRequest) { r.SetURL(f.back.Load()) },
+		Rewrite: func(r *httputil.ProxyRequest) {
+			r.SetURL(f.back.Load())
+			if f.far.Load() {
+				r.SetXForwarded()
+			}
+		},
 		ErrorLog: log.New(io.Discard, "", 0),
 	})
 	t.Cleanup(s.Close)
@@ -200,8 +207,8 @@ func TestConsoleOutlivesItsServer(t *testing.T) {
 	c.queued("Registered", 2)
 }
 
-// Proves in Chromium that a login is offered only what it may do, that pages claim nothing about what it may not see, and that
-// neither a new password nor a restart of the server loses its work.
+// Proves in Chromium, as from another host, that a login is offered only what it may do, that pages claim nothing about what
+// it may not see, and that neither a new password nor a restart of the server loses its work.
 func TestConsoleLoginsInBrowser(t *testing.T) {
 	labtest.Needs(t, labtest.Tool(labtest.Chromium()))
 	b := startBrowser(t)
@@ -209,6 +216,8 @@ func TestConsoleLoginsInBrowser(t *testing.T) {
 	c.ask(codec.RequestAuthCreateUser, &codec.UserHeader{Username: "boss"}, &codec.UserInfo{Password: "old", UserType: "Super"})
 	c.ask(codec.RequestAuthCreateUser, &codec.UserHeader{Username: "guest"}, &codec.UserInfo{Password: "guest"})
 	f := startFront(t, c.console(withSecret))
+	f.far.Store(true)
+	f.url = strings.Replace(f.url, "127.0.0.1", "console.test", 1)
 	b.open(f.url + "/user?cluster=DefaultCluster&name=boss")
 	b.awaitLoad() // the page comes again in the zone of the browser
 	b.press("login", map[string]string{"user": "boss", "password": "old"})
@@ -227,4 +236,41 @@ func TestConsoleLoginsInBrowser(t *testing.T) {
 	b.press("login", guest)
 	require.Equal(t, "a long text", b.value("body"))
 	require.Contains(t, b.press("send", nil), "is stored")
+}
+
+// Proves in Chromium that the console of a follower changes a raft group, outlasts the loss of the leader, and notices its own end.
+func TestConsoleOfRaftGroupInBrowser(t *testing.T) {
+	labtest.Needs(t, labtest.Tool(labtest.Chromium()))
+	group := startRaftPrograms(t)
+	leader, err := group.Leader(t.Context())
+	require.NoError(t, err)
+	follower := group.Nodes[(slices.Index(group.Nodes, leader)+1)%len(group.Nodes)]
+	at := "http://" + follower.HTTP
+	b := startBrowser(t)
+	b.open(at)
+	b.awaitLoad() // the page comes again in the zone of the browser
+	shows := func(path, want string) {
+		labtest.Eventually(t, patience, want, func() bool {
+			b.open(at + path)
+			return strings.Contains(b.text(), want)
+		})
+	}
+	shows("/", "leader raft")
+	b.open(at + "/topics")
+	require.Contains(t, b.press("make", map[string]string{"topic": "Orders"}), "topic Orders has 8 queues")
+	shows("/topic?name=Orders", "Send a message")
+	require.Contains(t, b.press("send", map[string]string{"body": "before"}), "is stored")
+
+	leader.Kill()
+	_, err = group.LeaderBeside(t.Context(), leader)
+	require.NoError(t, err)
+	shows("/", "leader raft")
+	require.NotContains(t, b.text(), "All is well")
+	shows("/topic?name=Orders", "Settings")
+	require.Contains(t, b.press("send", map[string]string{"body": "after"}), "is stored")
+	shows("/messages?topic=Orders", "after")
+	require.Contains(t, b.text(), "before")
+
+	follower.Kill()
+	require.Contains(t, b.notice(), "The server does not respond.")
 }

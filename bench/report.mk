@@ -1,5 +1,5 @@
 # Included by the Makefile at the top. Measures everything that PAGE shows. Every step has a directory
-# below REPORT_DIR, by whose name cmd/rmqbench/internal/performance finds it.
+# below REPORT_DIR, by whose name internal/bench/performance finds it.
 
 # The section steady takes 25 minutes more, and runs only if it is named.
 SECTIONS     ?= $(if $(filter command line,$(origin PIECES)),pieces,main durability modes pieces engine reads topics failover powercut)
@@ -120,9 +120,10 @@ PUBLISH     = --publish $(PAGE) $(if $(filter file,$(origin PAGE)),$(RUN_SECTION
 .NOTPARALLEL: report $(addprefix report-,pieces brokers java modes engine failover powercut)
 
 report: build $(if $(RUN),,$(SECTIONS:%=report-%)) ## measure and write docs/PERFORMANCE.md, in about 6 hours on an idle machine (needs root); it resumes until REPORT_DIR is removed; PIECES=vs-nats.cached or SECTIONS=engine renew a part, RUN=ARCHIVE only writes
-	$(BIN)/rmqbench report $(or $(RUN),$(REPORT_DIR)) $(PUBLISH)
+	$(if $(ONE_RUN),$(BIN)/rmqbench report $(RUN) $(PUBLISH),\
+		$(GO) run ./internal/bench/performance/publish $(or $(RUN),$(REPORT_DIR)) $(PAGE) $(if $(filter file,$(origin PAGE)),README.md))
 	@for s in $(if $(RUN),,$(STEPS)); do [ ! -e $(REPORT_DIR)/$$s.failed ] || \
-		{ echo "make report: a system has failed in the step $$s; the full tables name it"; exit 1; }; done
+		{ echo "make report: a system has failed in the step $$s; rmqbench report $(REPORT_DIR)/$$s names it"; exit 1; }; done
 
 # A report begins with the steps of the page that it will replace. Each has the file `earlier` until it is measured again.
 EARLIER = $(wildcard $(dir $(PAGE))report.tar.gz)

@@ -15,9 +15,9 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"rmq/cmd/rmqbench/internal/sweep"
 	"rmq/internal/base/host"
 	"rmq/internal/bench/harness"
+	"rmq/internal/bench/sweep"
 	"rmq/internal/measure/report"
 	"rmq/internal/measure/results"
 )

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"rmq/cmd/rmqbench/internal/sweep"
+	"rmq/internal/bench/sweep"
 	"rmq/internal/measure/results"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"rmq/cmd/rmqbench/internal/performance"
+	"rmq/internal/bench/performance"
 	"rmq/internal/lab/labtest"
 	"rmq/internal/lab/resultstest"
 	"rmq/internal/measure/factor"
@@ -182,9 +182,7 @@ func publishReport(t *testing.T, source, readme string) (root string) {
 	t.Helper()
 	root = t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(root, "README.md"), []byte(readme), 0o644))
-	var stderr strings.Builder
-	args := []string{"report", source, "--publish", filepath.Join(root, "docs/PERFORMANCE.md"), "--overview", filepath.Join(root, "README.md")}
-	require.Equal(t, exitOK, realMain(args, io.Discard, &stderr), stderr.String())
+	require.NoError(t, performance.Publish(source, filepath.Join(root, "docs/PERFORMANCE.md"), filepath.Join(root, "README.md")))
 	return root
 }
 
@@ -243,16 +241,23 @@ func TestReportOfKnownResults(t *testing.T) {
 	} {
 		assert.Contains(t, page, want)
 	}
-	tables := textOf(t, root, "docs", performance.TablesFile)
-	assert.Contains(t, tables, "cannot open queue", "without the directory")
+	archive := filepath.Join(root, "docs", performance.ArchiveFile)
+	printed := func(path string) string {
+		var stdout, stderr strings.Builder
+		require.Equal(t, exitOK, realMain([]string{"report", path}, &stdout, &stderr), stderr.String())
+		return stdout.String()
+	}
+	assert.Contains(t, printed(archive), "cannot open queue", "without the directory")
+	assert.Contains(t, textOf(t, root, "docs", performance.TablesFile), "| `vs-nats.synced` | 4 rounds of ")
+	assert.Equal(t, exitUsage, realMain([]string{"report", archive + "/none"}, io.Discard, io.Discard))
 	assert.Equal(t, 1, strings.Count(page, "| throughput, 4 × 256 | fsync, 1 node |"), "one row for both rivals")
-	assert.Contains(t, tables, "| throughput, 4 × 256 | fsync, 1 node | 200 k msg/s | nats, 100 k msg/s | better")
+	assert.Contains(t, printed(archive+"/vs-nats.synced"), "2.00 ×")
 	assert.Regexp(t, `(?s)^before\n.*64 threads \| 200 k msg/s \| rocketmq-java, 100 k msg/s.*bulk job \| failed.*\nafter\n$`, textOf(t, root, "README.md"))
 	assert.Regexp(t, `p99 at 1,000 msg/s \| 1 ms \| kafka, 2 ms \| 0.50 × .* better`, textOf(t, root, "README.md"))
-	sameFiles(t, root, publishReport(t, filepath.Join(root, "docs", performance.ArchiveFile), emptyOverview))
+	sameFiles(t, root, publishReport(t, archive, emptyOverview))
 
 	// A piece of another build is named in the rows that it decides, and an incomplete one writes nothing.
-	out := publication{page: filepath.Join(t.TempDir(), "PAGE.md")}
+	out := filepath.Join(t.TempDir(), "PAGE.md")
 	m, err := brokers.Manifest()
 	require.NoError(t, err)
 	m.Version = "0.2.0"
@@ -262,8 +267,8 @@ func TestReportOfKnownResults(t *testing.T) {
 	assert.Equal(t, 1, strings.Count(page, "0.2.0"))
 	m.Complete = false
 	require.NoError(t, brokers.WriteManifest(m))
-	require.ErrorContains(t, out.writeReport(io.Discard, dir), "step vs-nats.cached: it is incomplete")
-	require.NoFileExists(t, out.page)
+	require.ErrorContains(t, performance.Publish(dir, out, ""), "step vs-nats.cached: it is incomplete")
+	require.NoFileExists(t, out)
 }
 
 // Proves that the archive keeps the settings that a piece has used for its rival, and no others.

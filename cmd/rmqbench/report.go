@@ -15,9 +15,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"rmq/cmd/rmqbench/internal/performance"
-	"rmq/cmd/rmqbench/internal/sweep"
 	"rmq/internal/base/host"
+	"rmq/internal/bench/sweep"
 	"rmq/internal/measure/report"
 	"rmq/internal/measure/results"
 )
@@ -62,9 +61,6 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 			dir, err := tmp.open(dirs[0])
 			if err != nil {
 				return err
-			}
-			if publish.page != "" && performance.IsReport(dir) {
-				return publish.writeReport(stderr, dirs[0])
 			}
 			if publish.page != "" {
 				return publish.write(stderr, dir)
@@ -121,7 +117,7 @@ func newReportCmd(stdout, stderr io.Writer) *cobra.Command {
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.Flags().StringVar(&publish.page, "publish", "",
 		"write the finished rounds to this Markdown `page`, with charts and the run's archive beside it. "+
-			"A page with a generated section \"benchmarks\" gets a summary there; the results of make report replace the whole page")
+			"A page with a generated section \"benchmarks\" gets a summary there")
 	cmd.Flags().StringVar(&publish.section, "section", "",
 		"with --publish: `name` of the generated section that gets the summary, even for a run of rmq alone; "+
 			"a section \""+overviewSection+"\" of the page is made from all its runs")
@@ -152,16 +148,22 @@ func (s *scratch) unpack(source string, packed []byte) (string, error) {
 	return dir, nil
 }
 
-// open returns path, or a folder with its content if it is an archive.
+// open returns path, or a folder with its content if it is an archive, or a folder inside one.
 func (s *scratch) open(path string) (string, error) {
-	if !strings.HasSuffix(path, results.ArchiveSuffix) {
+	archive, inside, found := strings.Cut(filepath.ToSlash(path)+"/", results.ArchiveSuffix+"/")
+	if !found {
 		return path, nil
 	}
-	packed, err := os.ReadFile(path)
+	archive += results.ArchiveSuffix
+	packed, err := os.ReadFile(archive)
 	if err != nil {
 		return "", usage("%v: name the folder of a run, or its archive", err)
 	}
-	return s.unpack(path, packed)
+	dir, err := s.unpack(archive, packed)
+	if err == nil && !results.Has(dir, inside) {
+		err = usage("%s has no run %s: rmqbench report %[1]s names them", archive, strings.TrimSuffix(inside, "/"))
+	}
+	return filepath.Join(dir, inside), err
 }
 
 // writeFile writes the output of render to path. It does nothing if path is empty.
@@ -202,7 +204,7 @@ func openRun(dir string) (*report.Renderer, error) {
 	return r, st.Check(r.Run())
 }
 
-// openReport returns the report of dir: the pages of make report or of a sweep, and otherwise those of a run.
+// openReport returns the report of dir: the tables of a sweep or of the steps of make report, and otherwise those of a run.
 // Its HTML page will be written to page. That page gets no links if dir is the temporary folder of an archive (packed).
 func openReport(dir, page string, packed, details bool, keepFor time.Duration) (*shown, error) {
 	links := report.HTMLOptions{LinkBase: "-"}
@@ -229,12 +231,13 @@ func openReport(dir, page string, packed, details bool, keepFor time.Duration) (
 	json := ofRun((*report.Renderer).JSON)
 
 	switch {
-	case performance.IsReport(dir) && !results.Has(dir, sweep.TablesFile): // a sweep may have a point "topics" too
-		r, err := performance.Open(dir)
-		return &shown{r.Page, r.Page, html, json, open}, err
-	case results.Has(dir, sweep.TablesFile) && !results.Has(dir, results.ManifestFile):
+	case isRun(dir):
+	case results.Has(dir, sweep.TablesFile):
 		tables, err := os.ReadFile(filepath.Join(dir, sweep.TablesFile))
 		return &shown{copyOf(tables), copyOf(tables), html, json, open}, err
+	case hasSteps(dir):
+		tables := tablesOfSteps(dir)
+		return &shown{copyOf(tables), copyOf(tables), html, json, open}, nil
 	}
 
 	text := (*report.Renderer).Text

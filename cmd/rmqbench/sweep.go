@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"rmq/cmd/rmqbench/internal/sweep"
+	"rmq/internal/bench/sweep"
 )
 
 func newSweepCmd(stdout, stderr io.Writer) *cobra.Command {

@@ -114,11 +114,11 @@ var only = map[string][]string{
 	"github.com/nats-io":       {"rmq/internal/bench/driver/nats", "rmq/cmd/rmqbench"},
 	"github.com/synadia-io":    {"rmq/internal/bench/driver/nats", "rmq/cmd/rmqbench"},
 	"github.com/apache":        {},
-	"google.golang.org/grpc":   {"rmq/internal/front/proxy", "rmq/internal/wire/v2", "rmq/cmd/mqbroker", "rmq/cmd/mqadmin", "rmq/rmqtest", "rmq/internal/lab/grpcclient", "rmq/internal/bench/driver/grpc", "rmq/cmd/rmqbench"},
+	"google.golang.org/grpc":   {"rmq/internal/front/proxy", "rmq/internal/wire/v2", "rmq/cmd/mqbroker", "rmq/cmd/mqadmin", "rmq/rmqtest", "rmq/internal/lab/grpcclient", "rmq/internal/bench/driver/grpc", "rmq/internal/bench/sweep", "rmq/internal/bench/performance", "rmq/cmd/rmqbench"},
 	"github.com/rabbitmq":      {"rmq/internal/bench/driver/rabbitmq", "rmq/cmd/rmqbench"},
 	"github.com/Azure":         {"rmq/internal/bench/driver/artemis", "rmq/cmd/rmqbench"},
 	"github.com/hanwen":        {"rmq/internal/lab/drive", "rmq/cmd/rmqbench"},
-	"github.com/olekukonko":    {"rmq/internal/measure/texttable", "rmq/internal/measure/page", "rmq/internal/measure/report", "rmq/results/report", "rmq/internal/lab/fault/report", "rmq/cmd/rmqbench"},
+	"github.com/olekukonko":    {"rmq/internal/measure/texttable", "rmq/internal/measure/page", "rmq/internal/measure/report", "rmq/results/report", "rmq/internal/bench/sweep", "rmq/internal/bench/performance", "rmq/internal/lab/fault/report", "rmq/cmd/rmqbench"},
 }
 
 // neverDirect are imports that must not stand in the files of a package, though something below it

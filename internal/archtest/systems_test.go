@@ -17,9 +17,8 @@ var toolkit = regexp.MustCompile(`^(bench|results|cmd/rmqbench|internal/(bench|m
 // namesSystems are the files that are about particular systems. A new system needs a line only in the first.
 var namesSystems = regexp.MustCompile("^(" + strings.Join([]string{
 	"internal/measure/factor/systems.go",
-	"cmd/rmqbench/internal/logs/logs.go",          // the drivers of the embedded logs
-	"cmd/rmqbench/internal/performance/claims.go", // published claims about them
-	"cmd/rmqbench/internal/sweep/topics.go",       // the systems that this sweep measures
+	"cmd/rmqbench/internal/logs/logs.go", // the drivers of the embedded logs
+	"internal/bench/sweep/topics.go",     // the systems that this sweep measures
 }, "|") + ")$")
 
 // Proves that the toolkit takes the properties of a system from its row. A comparison of names would miss a new one.

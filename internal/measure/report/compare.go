@@ -188,7 +188,7 @@ func answerOn(c *results.Comparison, counts func(*results.CellComparison) bool) 
 func ratioRange(cells []*results.CellComparison) (lo, hi float64) {
 	lo = math.Inf(1)
 	for _, x := range cells {
-		v := ofRatio(x.Ratio, x.Metric).ratio
+		v := ofComparison(x).ratio
 		lo = min(lo, v)
 		hi = max(hi, v)
 	}
@@ -210,7 +210,7 @@ func whyNone(c *results.Comparison, counts func(*results.CellComparison) bool) s
 
 // rankSentence puts the verdict on x into a sentence. x is one cell or a mean; cells is the number that it covers.
 func rankSentence(x *results.CellComparison, cells int) string {
-	j := ofRatio(x.Ratio, x.Metric)
+	j := ofComparison(x)
 	by := count(x.Ratio.N, "round")
 	if cells > 1 {
 		by += fmt.Sprintf(" of %d cells", cells)
@@ -311,7 +311,7 @@ func ratioColumns(row *page.Row, name string, x *results.CellComparison) {
 
 	// A cell without a ratio keeps this.
 	ratio := "–"
-	j := ofRatio(x.Ratio, x.Metric)
+	j := ofComparison(x)
 	if j.ratio > 0 {
 		ratio = ratioOf(j.ratio)
 	}
@@ -348,7 +348,7 @@ func longVerdict(x *results.CellComparison) string {
 	if x.Ratio.Outcome == "" {
 		return shortVerdict(x)
 	}
-	return ofRatio(x.Ratio, x.Metric).String()
+	return ofComparison(x).String()
 }
 
 // compareCounts lists the stable counts of each cell, in the part that decides.
@@ -397,7 +397,7 @@ func compareNotes(c *results.Comparison) []string {
 	}
 	has := func(outcome verdict.Outcome) bool {
 		return slices.ContainsFunc(c.Cells, func(x *results.CellComparison) bool {
-			return x.Decides && x.Ratio.N > 0 && ofRatio(x.Ratio, x.Metric).outcome == outcome
+			return x.Decides && x.Ratio.N > 0 && ofComparison(x).outcome == outcome
 		})
 	}
 	if has(verdict.Undecided) {
@@ -416,7 +416,7 @@ func ratioChart(c *results.Comparison) page.Chart {
 			if x.Metric.Name != m.Name {
 				continue
 			}
-			row := ratioRow{judged: ofRatio(x.Ratio, m), name: m.Title(), words: longVerdict(x)}
+			row := ratioRow{judged: ofComparison(x), name: m.Title(), words: longVerdict(x)}
 			if len(c.Factors) > 0 {
 				row.name += ", " + x.Name
 			}

@@ -63,7 +63,7 @@ func (t *systemsTable) contest(f figure, entries []entry, failed []system) (c Co
 		decision: s.decision,
 	}
 	if j := ofDecision(s.decision); j.ratio > 0 {
-		c.Lead = j.lead(j.ratio)
+		c.Lead = j.lead(s.decision.Ratio) // as the verdict, by rounds
 	}
 	return c, true
 }

@@ -21,16 +21,30 @@ type judged struct {
 	lowerWins bool
 	means     string // in place of the ratio
 	rounds    int
-	medians   float64 // the ratio of the figures in the tables; 0: not known
 }
 
 func ofDecision(d results.Decision) judged {
 	m := metricNamed(d.Metric)
-	return judged{d.Ratio, d.Low, d.High, verdict.Outcome(d.Verdict), m.Lower, d.Means, d.Rounds, d.Medians}.shown(m)
+	return judged{d.Ratio, d.Low, d.High, verdict.Outcome(d.Verdict), m.Lower, d.Means, d.Rounds}.of(d.Medians).shown(m)
 }
 
+func ofComparison(x *results.CellComparison) judged {
+	return ofRatio(x.Ratio, x.Metric).of(x.B / x.A)
+}
+
+// of replaces the mean ratio of the rounds by that of the two figures beside it, so that a reader who divides them finds the same.
+func (j judged) of(figures float64) judged {
+	if j.ratio > 0 && figures > 0 && !math.IsInf(figures, 0) {
+		j.ratio = figures
+	}
+	return j
+}
+
+// VerdictText prints a decision as reports do: "better, 1.30 × (1.10 to 1.54)".
+func VerdictText(d results.Decision) string { return ofDecision(d).String() }
+
 func ofRatio(r results.Ratio, m results.Metric) judged {
-	j := judged{r.Value, r.Interval.Lo, r.Interval.Hi, verdict.Outcome(r.Outcome), m.Lower, r.Means, r.N, 0}
+	j := judged{r.Value, r.Interval.Lo, r.Interval.Hi, verdict.Outcome(r.Outcome), m.Lower, r.Means, r.N}
 	if m.Lower && r.Value > 0 {
 		j.ratio = 1 / j.ratio
 		j.low, j.high = 1/j.high, 1/j.low
@@ -83,8 +97,9 @@ func (j judged) figures() string {
 		return j.means + " on average"
 	}
 	detail := j.interval()
-	if j.medians > 0 && j.ratio > 0 && max(j.medians/j.ratio, j.ratio/j.medians) > 1+verdict.Band {
-		detail += "; medians " + ratioOf(j.medians)
+	// A few outlying rounds move the interval, but not the medians.
+	if j.high > 0 && (j.ratio < 0.995*j.low || j.ratio > 1.005*j.high) {
+		detail = "round by round " + detail
 	}
 	return fmt.Sprintf("%s × (%s)", ratioOf(j.ratio), detail)
 }

@@ -236,7 +236,7 @@ func TestComparisonsAreTrue(t *testing.T) {
 		known(2, p99(cell+"a", 1, 4), perS(cell+"b", 2), p99(cell+"c", -1), is(cell+"d", truth{PerS: 1e5, Broken: true})))
 	t.Setenv("COLUMNS", "200")
 	text := written(t, func(w io.Writer) error { return report.CompareText(w, c) })
-	require.Regexp(t, `^B has 1.00 × the latency p99 of A, .* leaves out 3 cells`, text)
+	require.Regexp(t, `^B has 1.25 × the latency p99 of A, .* leaves out 3 cells`, text)
 	require.Regexp(t, `b +2 ms +– +– +not sustained *\n *c +2 ms +– +– +no samples *\n *d .* broken`, text)
 	require.Contains(t, written(t, func(w io.Writer) error { return report.CompareHTML(w, c) }), `"verdict">not sustained<`)
 	require.Contains(t, written(t, func(w io.Writer) error { return report.CompareJSON(w, c) }), `"label": "response p99"`)

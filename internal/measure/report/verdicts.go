@@ -46,7 +46,7 @@ func (r *Renderer) verdictBlock(f page.Form, all bool) *page.Block {
 		b.Title = joined(" in ", b.Title, abridge(rows))
 	}
 	if hasInterval(rows) {
-		b.Title += ", with the ratio and its 99 % interval"
+		b.Title += ", with the ratio and its 99 % interval in this run"
 	}
 	axis := verdictAxis(verdict.Band)
 	b.Add(axis.show(f, rows), r.howToDecide(rows))

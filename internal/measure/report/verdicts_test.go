@@ -38,10 +38,10 @@ func TestOneVerdictEverywhere(t *testing.T) {
 	t.Setenv("COLUMNS", "200")
 	const a, b, fixed = "async none", "async none driver=kafka", " rate=1000"
 	for want, run := range map[string]resultstest.Options{
-		`better.* 32.5 × \(11.\d to 8\d.\d(; medians 36.5)?\)`: known(4, perS(a, 203, 310, 420), perS(b, 10)),
-		`tied.* 1.04 × \(1.04 to 1.04\)`:                       known(4, perS(a, 104), perS(b, 100)),
-		`undecided.* 1.2\d × \(`:                               known(4, p99(a+fixed, 7.9, 19.2, 9.4), p99(b+fixed, 12.6, 7.7, 7.3)),
-		`worse.* 2.00 × \(2.00 to 2.00\)`:                      known(4, p99(a+fixed, 8), p99(b+fixed, 4)),
+		`better.* 36.5 × \(11.\d to 8\d.\d\)`: known(4, perS(a, 203, 310, 420), perS(b, 10)),
+		`tied.* 1.04 × \(1.04 to 1.04\)`:      known(4, perS(a, 104), perS(b, 100)),
+		`undecided.* 1.2\d × \(`:              known(4, p99(a+fixed, 7.9, 19.2, 9.4), p99(b+fixed, 12.6, 7.7, 7.3)),
+		`worse.* 2.00 × \(2.00 to 2.00\)`:     known(4, p99(a+fixed, 8), p99(b+fixed, 4)),
 	} {
 		r := open(t, run)
 		ours, rival, err := r.Run().Split("driver", "ours")
@@ -120,7 +120,7 @@ func TestManyVerdicts(t *testing.T) {
 	}
 	require.Contains(t, written(t, open(t, known(2, cells...)).Text), "Ratios in throughput\n- flushIntervalCommitLog 7 ")
 	text := written(t, open(t, known(4, cells...)).Text)
-	require.Regexp(t, `interval\n- flushIntervalCommitLog 7 .*\s+worse`, text)
+	require.Regexp(t, `interval in this run\n- flushIntervalCommitLog 7 .*\s+worse`, text)
 	require.Equal(t, 5, strings.Count(text, "tied"))
 	require.Contains(t, text, "All 7 verdicts")
 }

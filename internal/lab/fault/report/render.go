@@ -33,7 +33,6 @@ func render(s *fault.Results) (string, error) {
 		"outcomes":  outcomes,
 		"pops":      pops,
 		"builds":    builds,
-		"counts":    counts,
 	})
 	var b strings.Builder
 	err := template.Must(t.Parse(prose)).Execute(&b, s)
@@ -122,13 +121,15 @@ func required() page.Rows {
 
 // square returns the text of one square of the matrix.
 func square(p fault.Promise, r *fault.Result) string {
+	text := strings.Replace(string(p), "0", "all", 1)
 	switch {
 	case p == fault.NoCell:
 		return "-"
 	case r == nil:
-		return string(p) + ": not run"
+		return text + ": not run"
+	case r.Sum.Lost > 0:
+		text += fmt.Sprintf(": lost %d of %s", r.Sum.Lost, fault.Thousands(r.Sum.Acked))
 	}
-	text := fmt.Sprintf("%s: lost %d of %s, runs: %d", p, r.Sum.Lost, fault.Thousands(r.Sum.Acked), r.Runs)
 	if len(r.Red) > 0 {
 		return "**RED** " + text
 	}
@@ -220,8 +221,8 @@ func soaks(s *fault.Results) string {
 	if clusters == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%d clusters, %s minutes, %s messages acknowledged, %d lost where none may be.\n%s\n\n%s\n\n%s",
-		clusters, minutes(all.Seconds), fault.Thousands(all.Acked), all.Lost, builds(from), t, counts("fault", "times", all.Faults))
+	return fmt.Sprintf("%d clusters, %s minutes, %s messages acknowledged, %d lost where none may be.\n%s\n\n%s",
+		clusters, minutes(all.Seconds), fault.Thousands(all.Acked), all.Lost, builds(from), t)
 }
 
 // outcomes has a row for each group of runs of the corruption sweep.
@@ -252,15 +253,6 @@ func pops(all []fault.PopRun) string {
 		}
 	}
 	return builds(from) + "\n\n" + t.String()
-}
-
-// counts has a row for each key.
-func counts(keyHead, countHead string, all map[string]int) page.Rows {
-	t := page.Rows{{keyHead, countHead}}
-	for _, key := range slices.Sorted(maps.Keys(all)) {
-		t.Add(key, fault.Thousands(all[key]))
-	}
-	return t
 }
 
 func minutes(seconds float64) string {

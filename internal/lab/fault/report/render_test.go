@@ -58,11 +58,11 @@ func TestRender(t *testing.T) {
 	text, err := render(all)
 	require.NoError(t, err)
 	for _, want := range []string{
-		"| 0: lost 0 of 1,234,568, runs: 2 | **RED** 0: lost 1 of 5, runs: 1 | 0: not run |",
+		"| all | **RED** all: lost 1 of 5 | all: not run |",
 		"- **RED** F01 nS: key 9: 1 acknowledged message is lost", "- F01: a note",
-		"Open failures: 2.", "- **RED** a story", "failures: 1 open, 3 fixed", "| W: lost 3 of 9, runs: 1 |",
+		"Open failures: 2.", "- **RED** a story", "open failures: 1.", "| W: lost 3 of 9 |",
 		"4 runs, 2 faults, 1,234,582 acknowledged messages, 1 lost where none may be, 1 failed",
-		"| aA | 2 | 2 | 4 | 1,500 | 0 | 7 | 2 |", "| full disk | 3 |", "Build: abc.\n\n| mode", "Build: not recorded for all runs.\n\nA cell",
+		"| aA | 2 | 2 | 4 | 1,500 | 0 | 7 | 2 |", "Build: abc.\n\n| mode", "Build: not recorded for all runs.\n\nA cell",
 	} {
 		require.Contains(t, text, want)
 	}

@@ -15,7 +15,7 @@ import (
 	"slices"
 	"strings"
 
-	"rmq/cmd/rmqbench/internal/sweep"
+	"rmq/internal/bench/sweep"
 	"rmq/internal/measure/factor"
 	"rmq/internal/measure/results"
 )

@@ -27,13 +27,6 @@ func (r *Report) modeRows() (t rows) {
 	return t
 }
 
-func (r *Report) waitingRows() (t rows) {
-	for _, c := range r.all(modesWaiting, nil) {
-		t.add(c.Cell.Flush, c.Cell.Repl, c.throughput(), c.time(c.P99.Median))
-	}
-	return t
-}
-
 // byFlush returns throughput and p99 of a log under each flush mode.
 func (r *Report) byFlush(l levels) (cells []string) {
 	for _, flush := range factor.Flushes {

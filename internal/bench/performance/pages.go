@@ -1,7 +1,6 @@
 package performance
 
 import (
-	"cmp"
 	"embed"
 	"fmt"
 	"io"
@@ -44,31 +43,28 @@ func (r *Report) Durability() func(io.Writer) error {
 
 func (r *Report) fill(w io.Writer, name string) error {
 	t, err := template.New(name).Funcs(template.FuncMap{
-		"usual":   r.usual,
-		"origin":  func(step string) origin { return r.origins[step] },
-		"other":   r.otherOrigin,
-		"day":     func(t time.Time) string { return t.UTC().Format(time.DateOnly) },
-		"machine": machineOf,
-		"has":     func(step string) bool { return slices.Contains(r.steps, step) },
-		"steps":   r.stepsOf,
-		"output":  r.output,
-		"rounds":  r.rounds,
-		"command": r.command,
-		"table":   rows.under,
-		"tables":  r.fullTables,
+		"usual":    r.usual,
+		"origin":   func(step string) origin { return r.origins[step] },
+		"other":    r.otherOrigin,
+		"day":      func(t time.Time) string { return t.UTC().Format(time.DateOnly) },
+		"machine":  machineOf,
+		"has":      func(step string) bool { return slices.Contains(r.steps, step) },
+		"output":   r.output,
+		"rounds":   r.rounds,
+		"command":  r.command,
+		"table":    rows.under,
+		"stepRows": r.stepRows,
 
-		"modeRows":    r.modeRows,
-		"waitingRows": r.waitingRows,
-		"writeRows":   r.writeRows,
-		"readRows":    r.readRows,
-		"logRows":     r.logRows,
-		"manyTopics":  r.manyTopics,
+		"modeRows":   r.modeRows,
+		"writeRows":  r.writeRows,
+		"readRows":   r.readRows,
+		"logRows":    r.logRows,
+		"manyTopics": r.manyTopics,
 
-		"headlineRows":  r.headlineRows,
-		"repeatRows":    r.repeatRows,
-		"contests":      r.contests,
-		"pieceContests": r.pieceContests,
-		"memory":        r.memory,
+		"headlineRows": r.headlineRows,
+		"repeatRows":   r.repeatRows,
+		"contests":     r.contests,
+		"memory":       r.memory,
 
 		"failoverRows":   r.failoverRows,
 		"loadedFailover": r.loadedFailover,
@@ -149,20 +145,15 @@ func (r *Report) output(step string) (string, error) {
 	return strings.Trim(b.String(), "\n"), err
 }
 
-// usualLevels removes the levels that nearly every cell has from their names. tables.tmpl states them once.
-var usualLevels = strings.NewReplacer(", 0 consumers", "", ", no link delay", "", ", 1 master", "")
-
-// fullTables returns everything that a step has measured, as Markdown.
-func (r *Report) fullTables(step string) (string, error) {
-	var b strings.Builder
-	var err error
-	switch {
-	case !slices.Contains(r.steps, step):
-		return "Not measured.", nil
-	case step == topics:
-		b.WriteString(r.topics.Tables)
-	default:
-		err = cmp.Or(r.runs[step], r.trials[step]).PublishTables(&b)
+// stepRows lists the steps that have rounds or trials, with their builds.
+func (r *Report) stepRows() (t rows) {
+	for _, step := range r.steps {
+		o := r.origins[step]
+		length := none
+		if r.runs[step] != nil {
+			length = r.rounds(step)
+		}
+		t.add("`"+step+"`", length, o.Version, o.Started.UTC().Format(time.DateOnly))
 	}
-	return usualLevels.Replace(strings.TrimSpace(b.String())), err
+	return t
 }

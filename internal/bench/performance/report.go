@@ -1,12 +1,13 @@
-// Package performance makes the performance page, its full tables and the README's figures from the directory that
+// Package performance makes the performance page, the list of its steps and the README's figures from the directory that
 // make report has measured. The templates beside the source have the prose, which must hold for any result: every
 // figure and every verdict is computed.
 //
 // # Files
 //
 //	report archive  read the steps; pack them into one file
+//	publish         write all files
 //	cells           find a cell, and print its figures
-//	pages           fill the templates; the conditions and the full tables
+//	pages           fill the templates; the conditions and the list of steps
 //	readme          the README's sections, and its fixed list of comparisons
 //	storage         modes, ways to write and read, other logs
 //	brokers         verdicts against rivals, from the pieces; memory
@@ -23,7 +24,7 @@ import (
 	"strings"
 	"time"
 
-	"rmq/cmd/rmqbench/internal/sweep"
+	"rmq/internal/bench/sweep"
 	"rmq/internal/measure/report"
 	"rmq/internal/measure/results"
 )
@@ -100,13 +101,6 @@ type origin struct {
 	Started time.Time
 	Env     *results.Env // nil if the step has not recorded it
 	command []string
-}
-
-// IsReport reports whether dir has steps of make report, and is not itself a run.
-func IsReport(dir string) bool {
-	has := func(name string) bool { return results.Has(dir, name) }
-	steps, _ := stepsIn(dir) // whoever opens it as a run reports the error
-	return len(steps) > 0 && !has(results.ManifestFile) && !slices.ContainsFunc(results.OlderFiles, has)
 }
 
 // Open reads all steps in dir. It rejects an incomplete or unreadable step.

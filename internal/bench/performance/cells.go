@@ -5,8 +5,8 @@ import (
 	"maps"
 
 	"rmq/internal/measure/page"
+	"rmq/internal/measure/report"
 	"rmq/internal/measure/results"
-	"rmq/internal/measure/verdict"
 	"rmq/replication/modes"
 )
 
@@ -152,13 +152,10 @@ func (c cell) against(base cell) results.Decision {
 
 // verdictText prints "better, 1.30 × (1.10 to 1.54)".
 func verdictText(d results.Decision) string {
-	switch {
-	case d.Rounds == 0:
+	if d.Rounds == 0 {
 		return none
-	case d.Rounds < verdict.FirstLook:
-		return fmt.Sprintf("%.2f × (%s)", d.Ratio, counted(d.Rounds, "round"))
 	}
-	return fmt.Sprintf("%s, %.2f × (%.2f to %.2f)", d.Verdict, d.Ratio, d.Low, d.High)
+	return report.VerdictText(d)
 }
 
 // rows are the body of a table, whose heads are in a template.

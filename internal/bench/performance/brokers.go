@@ -108,20 +108,8 @@ func (r *Report) contests(driver string) page.Rows {
 	for _, c := range r.deciding(driver) {
 		all = append(all, c.Contest)
 	}
-	return contestTable(all)
-}
-
-func contestTable(all []report.Contest) page.Rows {
 	t := report.ContestTable(all, subject)
 	return rows(t[1:]).under(t[0]...)
-}
-
-// pieceContests returns all verdicts of a piece, and nil for one of a log.
-func (r *Report) pieceContests(step string) page.Rows {
-	if len(r.all(step, levels{"driver": factor.Embedded})) > 0 {
-		return nil
-	}
-	return contestTable(r.runs[step].Contests())
 }
 
 // memory lists the highest peak of each single server without the page cache, the smallest first.

@@ -228,7 +228,7 @@ func TestReportOfKnownResults(t *testing.T) {
 		"| async | sync | 180 k (180–180) | 1 ms | 100 k (100–100) |",
 		"| throughput, 4 × 256 | page cache, 1 node | 200 k msg/s | kafka, 100 k msg/s | better: rmq wins, 2.00 × (2.00 to 2.00) |",
 		"| throughput, 4 × 256 | fsync, 1 node | 200 k msg/s | kafka, 400 k msg/s | worse: rmq loses, 0.50 × (0.50 to 0.50) |",
-		"| throughput, 4 × 256 | page cache, majority | 200 k msg/s | nats, 155 k msg/s | undecided, 1.38 ×",
+		"| throughput, 4 × 256 | page cache, majority | 200 k msg/s | nats, 155 k msg/s | undecided, 1.29 ×",
 		"| throughput, 64 × 1 | page cache, 1 node | 200 k msg/s | nats, 200 k msg/s | within 20 %, 1.00 ×",
 		"| p99 of the low-rate producer | page cache, 1 node | failed | kafka, 2 ms | undecided, no figure to compare |",
 		"| p50 at 1 k msg/s | fsync, 1 node | 500 µs | kafka, 1 ms | better: rmq wins, 0.50 ×",

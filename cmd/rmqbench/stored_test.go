@@ -49,7 +49,8 @@ func TestStoredRatiosAgreeWithTheirFigures(t *testing.T) {
 				}
 				checked++
 				ratio := valueOf(t, printed)
-				assert.InEpsilon(t, valueOf(t, c.Ours)/valueOf(t, c.Rival), ratio, 0.02, "%s: %+v", step, c)
+				// Figures are rounded to three digits, and a ratio to two decimals.
+				assert.InDelta(t, valueOf(t, c.Ours)/valueOf(t, c.Rival), ratio, 0.005+0.012*ratio, "%s: %+v", step, c)
 				wins := ratio > 1 == strings.HasSuffix(c.Ours, "msg/s")
 				if (c.Verdict == "better" || c.Verdict == "worse") && !strings.Contains(c.Ratio, "round by round") {
 					assert.Equal(t, c.Verdict == "better", wins, "%s: %+v", step, c)

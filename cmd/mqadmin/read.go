@@ -60,7 +60,7 @@ func (s span) offsets(ctx context.Context, t *tool, q client.MessageQueue) (from
 }
 
 // pullBatch is the most messages that one pull requests. A broker may return fewer.
-const pullBatch = 1024
+const pullBatch = 4096
 
 // read calls each for the messages at the offsets [from, to) of a queue, until each returns an error. It returns the
 // offset at which it stopped and the status of the last pull.

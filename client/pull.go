@@ -87,11 +87,22 @@ func (c *Client) Pull(
 		suspend:  wait,
 	}
 	res, err := c.pull(ctx, req)
-	if err == nil {
-		sub := newSubscription(q.Topic, e, time.Now())
-		res.Messages = sub.keep(res.Messages)
+	if err != nil {
+		return nil, err
 	}
-	return res, err
+	res.Messages = req.sub.keep(res.Messages)
+	if p := res.pulled; p != nil {
+		if len(p.records) > limit {
+			res.Next = p.records[limit].offset
+			p.records = p.records[:limit]
+		}
+		if p.compressed {
+			res.Next = p.unpack(maxUnpacked, res.Next)
+		}
+		res.Messages = p.appendMessages(nil)
+		res.pulled = nil
+	}
+	return res, nil
 }
 
 // pullRequest is one pull of a queue.
@@ -106,8 +117,14 @@ type pullRequest struct {
 	commit    int64         // with hasOffset: store this offset too
 	hasOffset bool
 	brokerID  int64 // id of the node to pull from, if the route has it
-	tap       *tap  // of a consumer, which gets PullResult.pulled
+	tap       *tap  // of a consumer
 }
+
+// largePull is the number of messages from which Client.Pull splits batches itself. A smaller one would drop most of a batch.
+const largePull = 1024
+
+// wholeBatches reports whether the broker may respond with batches as it stores them, and so the result is in PullResult.pulled.
+func (r *pullRequest) wholeBatches() bool { return r.tap != nil || r.max >= largePull }
 
 // pull sends one pull and waits for its answer. Only a master stores r.commit. The pull moves to another broker if
 // that one becomes the leader while the pull is held, or if the master cannot be reached.
@@ -192,7 +209,7 @@ func (c *Client) sendPull(
 	if r.carrySub {
 		flags |= codec.PullSubscription
 	}
-	if r.tap != nil {
+	if r.wholeBatches() {
 		flags |= codec.PullWholeBatches
 	}
 	if r.hasOffset && id == protocol.MasterID {
@@ -282,7 +299,7 @@ func parsePull(resp *codec.Command, r *pullRequest) (*PullResult, error) {
 
 	var next int64
 	var err error
-	if r.tap != nil {
+	if r.wholeBatches() {
 		res.pulled = new(pulled)
 		*res.pulled, res.found, next, err = verifyPulled(resp.Body, r.queue, r.offset, r.sub)
 	} else {

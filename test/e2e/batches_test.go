@@ -69,5 +69,28 @@ func TestReceiptsAndCompressedBatches(t *testing.T) {
 				require.Equal(t, []any{m.ID(), m.OffsetID(), m.Queue, m.QueueOffset}, []any{r.ID(), r.OffsetID(), q, offset})
 			}
 		}
+
+		// A large pull splits batches in the client, and a small one in the broker. Both begin and end inside one.
+		queues, err := admin.Queues(t.Context(), topic)
+		require.NoError(t, err)
+		pulled := func(limit int) (all []string) {
+			for _, q := range queues {
+				for at := int64(3); ; {
+					res, err := c.Client().Pull(t.Context(), q, at, limit, client.Tags(), 0)
+					require.NoError(t, err)
+					require.LessOrEqual(t, len(res.Messages), limit)
+					for _, m := range res.Messages {
+						all = append(all, fmt.Sprint(m.Queue, m.QueueOffset, m.ID(), m.OffsetID(), m.StoreTime, string(m.Body)))
+					}
+					if at = res.Next; res.Status != client.PullFound {
+						break
+					}
+				}
+			}
+			return all
+		}
+		large := pulled(1025)
+		require.Greater(t, len(large), n-6)
+		require.Equal(t, pulled(100), large, "%+v", x)
 	}
 }

@@ -205,6 +205,14 @@ func TestConsoleOutlivesItsServer(t *testing.T) {
 	require.Contains(t, b.press("send", map[string]string{"body": "at once"}), "send the form again")
 	require.Contains(t, b.press("send", nil), "is stored")
 	c.queued("Registered", 2)
+
+	// Without its broker the page has no form, and keeps the input all the same.
+	require.NoError(t, c.brokers["broker-a"].Stop())
+	require.Contains(t, b.press("send", map[string]string{"body": "without a broker"}), "Send the form again")
+	require.NoError(t, c.brokers["broker-a"].Launch(t.Context()))
+	c.AwaitRoute("Registered")
+	require.Contains(t, b.click("main button"), "is stored")
+	c.queued("Registered", 3)
 }
 
 // Proves in Chromium, as from another host, that a login is offered only what it may do, that pages claim nothing about what
@@ -236,6 +244,13 @@ func TestConsoleLoginsInBrowser(t *testing.T) {
 	b.press("login", guest)
 	require.Equal(t, "a long text", b.value("body"))
 	require.Contains(t, b.press("send", nil), "is stored")
+	require.Empty(t, b.eval("document.querySelector('textarea').value"))
+
+	b.eval("window.fetch = () => new Promise(() => {})") // no refresh comes in between
+	f.serve(t, c.console(withSecret).url)
+	require.Contains(t, b.press("send", map[string]string{"body": "at once"}), "Log in")
+	b.press("login", guest)
+	require.Equal(t, "at once", b.value("body"))
 }
 
 // Proves in Chromium that the console of a follower changes a raft group, outlasts the loss of the leader, and notices its own end.

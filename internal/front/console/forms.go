@@ -143,7 +143,10 @@ func (in input) functions() template.FuncMap {
 	}
 }
 
-// Repeated returns the fields that a confirmation sends again.
+// Repeatable reports whether there is input that a page may hold in hidden fields.
+func (in input) Repeatable() bool { return len(in) > 0 && url.Values(in).Get("password") == "" }
+
+// Repeated returns the fields that a confirmation, or a page that cannot show the form, sends again.
 func (in input) Repeated() (fields [][2]string) {
 	for name, values := range in {
 		if name == fieldToken || name == fieldOnce {

@@ -107,7 +107,7 @@ type shown struct {
 	Note     note
 	Input    input // of the form that the note is about, unless that has succeeded
 	Error    string
-	Retry    bool // the page has failed for a reason that may pass
+	Retry    bool // the page has failed for a reason that may pass, and has no input to lose
 	Data     any
 	Now      time.Time
 	OtherURL template.URL // this page in the other language; "": there is no such address
@@ -269,7 +269,7 @@ func (c *Console) render(
 		}
 	}
 	s.Now = time.Now().In(who.zone)
-	s.Retry = code >= http.StatusInternalServerError
+	s.Retry = code >= http.StatusInternalServerError && len(s.Input) == 0
 
 	// Render into a buffer, so that a template that fails can still get an error status.
 	var b bytes.Buffer

@@ -467,6 +467,7 @@ var texts = map[string]string{
 	"yes":                           "是",
 	"Live":                          "可动态修改",
 	"Cancel":                        "取消",
+	"Send the form again":           "重新提交表单",
 	"Yes, do it":                    "确认执行",
 	"First page":                    "第一页",
 	"There are more.":               "还有更多。",

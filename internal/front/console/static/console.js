@@ -32,21 +32,23 @@ document.addEventListener('keydown', (e) => {
 
 // What was typed outlives the login form that follows a restart of the server, for the same login and page.
 const typedFields = () => document.querySelectorAll('main form[method=post] :is(input:not([type=hidden], [type=password], [type=checkbox]), textarea)');
-const draft = () => `rmq_draft ${document.body.dataset.login} ${location.pathname}${location.search}`;
+const draft = `${document.body.dataset.login} ${location.pathname}${location.search}`;
 
 function keepDraft() {
 	const typed = [...typedFields()].filter((f) => f.value !== f.defaultValue || f.closest('details')?.open && f.value);
-	if (typed.length > 0) sessionStorage.setItem(draft(), JSON.stringify(typed.map((f) => [f.name, f.value])));
+	sessionStorage.setItem('rmq_draft', JSON.stringify({of: draft, typed: typed.map((f) => [f.name, f.value])}));
 }
 
-if (typedFields().length > 0 && 'login' in document.body.dataset) {
-	const typed = new Map(JSON.parse(sessionStorage.getItem(draft())));
-	sessionStorage.removeItem(draft());
+if ('login' in document.body.dataset) {
+	const kept = JSON.parse(sessionStorage.getItem('rmq_draft'));
+	sessionStorage.removeItem('rmq_draft');
+	const typed = new Map(kept?.of === draft ? kept.typed : []); // the page after a success has another address
 	for (const field of typedFields()) {
 		if (!typed.has(field.name)) continue;
 		field.value = typed.get(field.name);
 		field.closest('details')?.setAttribute('open', '');
 	}
+	document.querySelector('main').addEventListener('submit', (e) => e.target.method === 'post' && keepDraft());
 }
 
 // Parts with data-live are read again while somebody looks at them. The time of the page advances only together with all of

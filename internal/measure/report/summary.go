@@ -26,8 +26,8 @@ func (r *Renderer) PublishSummary(w io.Writer, beside Beside) error {
 	return page.ForMarkdown.Write(w, section)
 }
 
-// PublishTables writes the tables of [Renderer.PublishSummary] with their settings, searches and caveats. It is for a page
-// that has several runs, and describes the machine and the columns itself. A run of rmq alone has only caveats.
+// PublishTables writes the verdicts and tables of [Renderer.PublishSummary] with their settings, searches and caveats. It is for
+// a page that has several runs, and describes the machine and the columns itself. A run of rmq alone gets its whole report.
 func (r *Renderer) PublishTables(w io.Writer) error {
 	if err := r.finished(); err != nil {
 		return err
@@ -36,10 +36,18 @@ func (r *Renderer) PublishTables(w io.Writer) error {
 		return page.ForMarkdown.Write(w, page.Titled("", r.faultsPage("", "")))
 	}
 	tables := r.published()
+	if len(tables) == 0 {
+		return r.Markdown(w)
+	}
+	verdicts := page.Titled("")
+	if contests := r.Contests(); len(contests) > 0 {
+		verdicts.Add(page.Rows(ContestTable(contests, func(c Contest) string { return c.what })).Table())
+	}
 	tried := r.triedBlock()
 	tried.Title = ""
 	tried.Lead = "Settings that were tried, the winner first:"
-	return page.ForMarkdown.Write(w, page.Titled("", summaryTables(tables), steadyTable(r.steadyParts()), setups(tables), r.caveats(tables), tried))
+	return page.ForMarkdown.Write(w,
+		page.Titled("", verdicts, summaryTables(tables), steadyTable(r.steadyParts()), setups(tables), r.caveats(tables), tried))
 }
 
 // summaryTables has a table for each load, or one for all loads if they have the same durability class.

@@ -132,8 +132,9 @@ suite-pair-faults: programs build-faults #: random, overlapping faults of such p
 suite-pair-overload: programs #: minutes of overload, which must change no master; CELLS=sync
 	$(call suite-test,,1) -run 'Overload/^$(CELLS)' $(DRILLS)/failover $(ARGS)
 
+# The short form has only the example: the matrix, the soak and the drills of the same CI run put the built-in modes through such faults.
 suite-conformance: go-version #: kills and power cuts of each replication mode and of examples/chain, judged by their durability classes
-	$(call suite-test) -tags drills -p 1 -parallel 4 -skip FifthMode ./replication/conformance ./test/plugin $(ARGS)
+	$(call suite-test) -tags drills -p 1 -parallel 4 -skip FifthMode $(if $(SHORT),,./replication/conformance) ./test/plugin $(ARGS)
 
 suite-filesystems: programs #: backup, restore, shared blocks, a freeze and a full disk on ext4, XFS and btrfs (root)
 	$(call suite-test) -parallel 3 -run '^TestFileSystem' $(DRILLS) $(ARGS)

@@ -20,6 +20,7 @@ func TestJavaClientsOnBatchTopics(t *testing.T) {
 	beside(t)
 	for _, l := range []line{client49, client54} {
 		t.Run(string(l), func(t *testing.T) {
+			beside(t)
 			ns := ourNamesrv(t)
 			store := t.TempDir()
 			b := ourBroker(t, ns.addr, store, batchTopics)

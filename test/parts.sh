@@ -2,6 +2,7 @@
 # parts.sh DIR TARGET... makes each target, also after a failure, and lists their times.
 # Unless DIR is "", it records there which have passed, and leaves those out the next time.
 # At a low priority, the targets in AHEAD run beside the first, and those in BETWEEN beside all others.
+# No suite begins after SUITES_UNTIL, in seconds since 1970; the list names those that were left out.
 set -u
 passed=$1
 shift
@@ -31,6 +32,8 @@ for part; do
 	began=$(date +%s)
 	if [ -n "$passed" ] && [ -e "$passed/$part" ]; then
 		outcome="passed earlier"
+	elif [ "${part#suite-}" != "$part" ] && [ "$began" -ge "${SUITES_UNTIL:-$((began + 1))}" ]; then
+		outcome="NOT RUN: no time left"
 	elif make --no-print-directory "$part"; then
 		outcome=passed
 		[ -z "$passed" ] || { mkdir -p "$passed" && touch "$passed/$part"; }

@@ -44,11 +44,12 @@ func (svc *Service) popLite(c *remoting.Conn, req *codec.Command) *codec.Command
 	// A lite pop is an ordered pop of the parent topic.
 	call := &liteCall{oneEach: h.OneEach}
 	call.popCall = popCall{
-		s:     svc.Pops,
-		lite:  call,
-		conn:  c,
-		req:   req,
-		began: time.Now(),
+		s:      svc.Pops,
+		lite:   call,
+		conn:   c,
+		req:    req,
+		began:  time.Now(),
+		number: arrivals.Add(1),
 		h: codec.PopMessageHeader{
 			ConsumerGroup: h.ConsumerGroup,
 			Topic:         h.Topic,
@@ -93,7 +94,7 @@ func (p *liteCall) repeat() {
 	}
 	for _, q := range p.s.Table.All() {
 		if q.IsLite() && q.Group == p.reader.Group && q.Topic == p.reader.Topic {
-			q.Repeated(p.h.Hold, p.h.AttemptID, p.s.Now().UnixMilli())
+			q.Repeated(p.h.Hold, p.h.AttemptID, p.number, p.s.Now().UnixMilli())
 			lites.offer(q)
 		}
 	}

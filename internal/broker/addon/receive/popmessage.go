@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"rmq/engine"
@@ -59,6 +60,7 @@ type popCall struct {
 	screen pull.Screen     // of the queue that is being read
 	tags   []string        // the wanted tags, see accepts
 	began  time.Time
+	number uint64 // see [arrivals]
 	poll   longpoll.Poll
 	ids    []int32 // the queues, in the order in which they are read
 	ranked bool    // that is the order of priority
@@ -108,6 +110,7 @@ func (svc *Service) popMessage(c *remoting.Conn, req *codec.Command) *codec.Comm
 func (svc *Service) servePop(call *popCall) *codec.Command {
 	call.s = svc.Pops
 	call.began = time.Now()
+	call.number = arrivals.Add(1)
 	if !svc.lead.Settled() && call.relay() {
 		return nil
 	}
@@ -453,6 +456,9 @@ func (p *popCall) reset() {
 	p.popTime = p.s.svc.receiptTime(p.s.svc.Clock().UnixMilli())
 }
 
+// arrivals numbers the pops in the order in which they arrive. Their times may be equal.
+var arrivals atomic.Uint64
+
 // repeat makes the messages ready again that the client was given under the same attempt id, in all queues. The client
 // has not received that answer.
 func (p *popCall) repeat() {
@@ -461,7 +467,7 @@ func (p *popCall) repeat() {
 	}
 	for _, id := range p.ids {
 		if q := p.s.Table.Find(p.key(id)); q != nil {
-			q.Repeated(p.h.Hold, p.h.AttemptID, p.s.Now().UnixMilli())
+			q.Repeated(p.h.Hold, p.h.AttemptID, p.number, p.s.Now().UnixMilli())
 		}
 	}
 }
@@ -584,6 +590,7 @@ func (p *popCall) newTake(q *pop.Queue, now time.Time) pop.Take {
 		Due:     now.UnixMilli() + min(p.h.InvisibleTime, maxInvisibleMillis),
 		Holder:  p.h.Hold,
 		Attempt: p.h.AttemptID,
+		Request: p.number,
 	}
 	if p.h.Hold != "" {
 		t.Due = now.Add(popHold).UnixMilli()

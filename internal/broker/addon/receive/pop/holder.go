@@ -31,8 +31,9 @@ func (h holder) client() string {
 // attempt is a request of a client that got messages. Clients repeat a request under the same name until they have an
 // answer.
 type attempt struct {
-	name  string
-	taken int64
+	name    string
+	taken   int64
+	request uint64 // see [Take]; 0 if another leader or process has served it
 }
 
 // remember records the newest attempt of a holder. Clients come and go while one old message stays open, so it also

@@ -222,17 +222,18 @@ func (q *Queue) Ready(n int) (all []Again) {
 }
 
 // Repeated marks as ready the messages that a client got with the same attempt, because the answer has not reached it.
-// That delivery does not count. now is in ms.
+// That delivery does not count. now is in ms. A request that its own repetition has overtaken changes nothing: the client
+// is waiting for the response to the later one.
 //
 // The next answer may have no room for them, and then the client never repeats the attempt. So the change is noted, or the
 // next leader would leave them with the client.
-func (q *Queue) Repeated(client, name string, now int64) {
+func (q *Queue) Repeated(client, name string, request uint64, now int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
 	holder := holderOf(client)
 	last, ok := q.last[holder]
-	if !ok || name == "" || last.name != name {
+	if !ok || name == "" || last.name != name || request < last.request {
 		return
 	}
 
@@ -330,6 +331,7 @@ type Take struct {
 	Due     int64   // ms
 	Holder  string  // the client that keeps the messages while online; "": none
 	Attempt string  // the name of the request
+	Request uint64  // grows with each request that arrives
 }
 
 // Take records a delivery, and returns how often each message was delivered before. The count is below 0 for a message
@@ -371,7 +373,7 @@ func (q *Queue) Take(t *Take) []int32 {
 
 	q.next = max(q.next, t.Next)
 	if t.Attempt != "" && len(taken) > 0 {
-		q.remember(holder, attempt{t.Attempt, t.Now})
+		q.remember(holder, attempt{t.Attempt, t.Now, t.Request})
 	}
 	delivered := func(yield func(m *message) bool) {
 		for _, offset := range taken {

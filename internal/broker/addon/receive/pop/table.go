@@ -466,7 +466,7 @@ func (q *Queue) read(f []string) error {
 		// The line has a time for a message with a holder only if it is doubted. See loggedDue.
 		m.doubted = m.holder != nobody && m.due != 0
 		if name != "" {
-			q.remember(m.holder, attempt{name, m.taken})
+			q.remember(m.holder, attempt{name: name, taken: m.taken})
 		}
 		return q.readOpen(m, f[6])
 	}

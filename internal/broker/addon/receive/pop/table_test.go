@@ -159,10 +159,10 @@ func TestRepeated(t *testing.T) {
 	require.Equal(t, string(table.Encode()), string(fresh.Encode()))
 	q = fresh.Find(q.Key)
 	for _, other := range [][2]string{{"c", "y"}, {"d", "x"}, {"c", ""}} {
-		q.Repeated(other[0], other[1], 11)
+		q.Repeated(other[0], other[1], 1, 11)
 		require.True(t, q.Blocked())
 	}
-	q.Repeated("c", "x", 11)
+	q.Repeated("c", "x", 1, 11)
 	require.False(t, q.Blocked())
 	require.NoError(t, table.Merge(fresh.Changes()))
 	lives := func(string) bool { return true }
@@ -228,7 +228,7 @@ func TestDoubt(t *testing.T) {
 	require.NoError(t, next.Merge(table.Encode()))
 	q := next.Find(Key{Group: "g", Topic: "t", ID: 1})
 	require.False(t, q.Advance(101, 300, lives))
-	q.Repeated("c", "y", 101)
+	q.Repeated("c", "y", 1, 101)
 	require.True(t, q.Advance(101, 300, lives))
 }
 
@@ -260,6 +260,16 @@ func TestHoldersComeAndGo(t *testing.T) {
 	}
 	require.False(t, q.Advance(3, 4, func(string) bool { return true }))
 	require.Less(t, len(q.last), 100)
-	q.Repeated("stays", "a", 3)
+	q.Repeated("stays", "a", 1, 3)
 	require.Equal(t, []Again{{0, 1, 0}}, q.Ready(2))
+}
+
+// Proves that a request which has stalled does not take the messages from its own repetition, whose response the client gets.
+func TestOvertakenRequestRepeatsNothing(t *testing.T) {
+	q := New(func() {}).Make(Key{Group: "g", Topic: "t", ID: 0}, 0)
+	q.Take(&Take{Offsets: []int64{0}, Next: 1, Now: 10, Due: 20, Holder: "c", Attempt: "x", Request: 2})
+	q.Repeated("c", "x", 1, 11)
+	require.Empty(t, q.Ready(5))
+	q.Repeated("c", "x", 3, 12)
+	require.Len(t, q.Ready(5), 1)
 }

@@ -161,6 +161,8 @@ func TestConsoleFormsInBrowser(t *testing.T) {
 	labtest.Eventually(t, patience, "the state", func() bool {
 		return strings.Contains(v.page(v.links("/messages?topic=Stuck")[0]), "|Hangs|consumed or skipped|")
 	})
+	b.open(v.url + v.links("/messages?topic=Stuck")[0])
+	require.Contains(t, b.text(), "Hangs\tconsumed or skipped")
 
 	require.NoError(t, c.Client().Admin().CreateGroup(t.Context(), c.brokers["broker-a"].Addr, protocol.NewSubscriptionGroupConfig("fresh")))
 	b.open(v.url + "/groups")
@@ -288,4 +290,55 @@ func TestConsoleOfRaftGroupInBrowser(t *testing.T) {
 
 	follower.Kill()
 	require.Contains(t, b.notice(), "The server does not respond.")
+}
+
+// Proves in Chromium that lists have pages and name their order, and that pages name what they cannot show.
+func TestConsoleListsInBrowser(t *testing.T) {
+	labtest.Needs(t, labtest.Tool(labtest.Chromium()))
+	b := startBrowser(t)
+	c := startCluster(t, "broker-a")
+	v := c.visit()
+	c.fill()
+	c.Topic("Keyed", 2)
+	p := c.Producer()
+	for range 60 {
+		_, err := p.Send(t.Context(), &client.Message{Topic: "Keyed", Body: []byte("x"), Keys: []string{"k"}})
+		require.NoError(t, err)
+	}
+	c.queued("Keyed", 60)
+	b.open(v.url + "/topics")
+	b.awaitLoad() // the page comes again in the zone of the browser
+	shown := func(path string) string {
+		b.open(v.url + path)
+		return b.text()
+	}
+	column := func(selector string) (all []string) {
+		for _, cell := range b.eval(fmt.Sprintf("[...document.querySelectorAll(%q)].map((e) => e.innerText)", selector)).([]any) {
+			all = append(all, fmt.Sprint(cell))
+		}
+		return all
+	}
+
+	for _, path := range []string{"/messages?topic=Keyed", "/messages?topic=Keyed&key=k"} {
+		require.Contains(t, shown(path), "There are more.", path)
+		require.Len(t, column("td.id"), 50, path)
+		require.NotContains(t, b.click("a[rel=next]"), "There are more.", path)
+		require.Len(t, column("td.id"), 10, path)
+	}
+	require.Contains(t, shown("/messages?id="+column("td.id")[0]), "give the topic too")
+
+	require.Contains(t, shown("/dead?group=Bank&from=2001-01-01T00:00"), "The oldest ones first.")
+	require.Len(t, column("tbody time"), 20)
+	require.True(t, slices.IsSorted(column("tbody time")))
+
+	shown("/topic?name=Keyed")
+	b.press("change", map[string]string{"perm": "2"})
+	labtest.Eventually(t, patience, "the route", func() bool {
+		return strings.Contains(shown("/messages?topic=Keyed"), "does not allow consuming")
+	})
+	require.NotContains(t, b.text(), "Nothing found")
+
+	require.Regexp(t, `autoCreateTopicEnable\t.*\tyes`, shown("/config"))
+	b.eval(fmt.Sprintf("document.querySelector('select[name=node]').value = %q", c.NameServer))
+	require.Contains(t, b.text(), "Change a live key of broker broker-a at ", "Show was not pressed")
 }
